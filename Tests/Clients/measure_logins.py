@@ -30,7 +30,7 @@ def confirm_latency(client: AMQPClient, seconds: float) -> float:
 
 def keep_logins_waiting(port: int, count: int) -> None:
     """Replaces each login that the node refuses, as clients that reconnect do."""
-    def begin(number: int) -> None:
+    def start_login(number: int) -> None:
         stream = socket.create_connection(("127.0.0.1", port))
         login = long(b"") + short(b"PLAIN") + long(b"\0user%d\0password" % number) + short(b"en_US")
         stream.sendall(HEADER + method(0, 10, 11, login))
@@ -38,14 +38,14 @@ def keep_logins_waiting(port: int, count: int) -> None:
 
     with selectors.DefaultSelector() as waiting:
         for number in range(count):
-            begin(number)
+            start_login(number)
         while True:
             for key, _ in waiting.select():
                 stream, number = key.data
                 if not stream.recv(4096):
                     waiting.unregister(stream)
                     stream.close()
-                    begin(number)
+                    start_login(number)
 
 
 def resident_mib(node: Node) -> int:

@@ -103,7 +103,7 @@ class Fleet:
 
 
 def requests(cluster: MQTTCluster, count: int, is_persistent: bool, subscribes: bool, shift: int = 0) -> list[Request]:
-    """Spreads the clients over the nodes. With another `shift`, each of them gets another node."""
+    """Spreads the clients over the nodes. A different `shift` assigns every client to a different node."""
     name, expiry = ("persistent", 86_400) if is_persistent else ("clean", 0)
     return [
         (cluster[(number + shift) % 3].mqtt,
@@ -142,30 +142,30 @@ def amqp_publisher(node: Broker) -> Iterator[multiprocessing.connection.Connecti
         process.join()
 
 
-def elections(cluster: MQTTCluster) -> int:
+def election_count(cluster: MQTTCluster) -> int:
     """Returns how many elections the nodes have won, in all Raft groups."""
     return sum(int(metric(node, "warren_election_duration_seconds_count")) for node in cluster.nodes)
 
 
 def measure_reconnects(cluster: MQTTCluster, count: int, is_persistent: bool) -> None:
-    """A clean client is back when it has subscribed again, and a persistent one when it has its CONNACK."""
+    """Times a mass reconnect. A clean client is done after its SUBACK, and a persistent client after its CONNACK."""
     fleet = Fleet()
     fleet.connect(requests(cluster, count, is_persistent, subscribes=True), SUBACK, window=500)
-    again = requests(cluster, count, is_persistent, subscribes=not is_persistent, shift=1)
+    reconnects = requests(cluster, count, is_persistent, subscribes=not is_persistent, shift=1)
     fleet.failures.clear()
-    fleet.sessions_present, before = 0, elections(cluster)
+    fleet.sessions_present, before = 0, election_count(cluster)
     with amqp_publisher(cluster[0]) as publisher:
-        began, own_began = time.monotonic(), time.process_time()
+        began, cpu_began = time.monotonic(), time.process_time()
         fleet.drop(resets=True)
-        fleet.connect(again, CONNACK if is_persistent else SUBACK, window=count)
-        seconds, own = time.monotonic() - began, time.process_time() - own_began
+        fleet.connect(reconnects, CONNACK if is_persistent else SUBACK, window=count)
+        seconds, client_cpu_seconds = time.monotonic() - began, time.process_time() - cpu_began
         publisher.send(None)
         longest = publisher.recv()
     print(
         f"{count:,} {'persistent' if is_persistent else 'clean'} clients: all connected after {seconds:.2f} s, "
-        f"longest wait for a confirm {longest * 1000:.0f} ms, elections: {elections(cluster) - before}\n"
+        f"longest wait for a confirm {longest * 1000:.0f} ms, elections: {election_count(cluster) - before}\n"
         f"  sessions present: {fleet.sessions_present:,}, failed attempts: {dict(fleet.failures) or 0}, "
-        f"CPU time of the clients: {own:.2f} s", flush=True)
+        f"CPU time of the clients: {client_cpu_seconds:.2f} s", flush=True)
     fleet.drop(resets=True)
 
 
@@ -174,7 +174,7 @@ def resident_mebibytes(cluster: MQTTCluster) -> str:
     return ", ".join(f"{each * resource.getpagesize() / (1 << 20):.0f}" for each in pages) + " MiB"
 
 
-def resumes(node: Broker, client_id: str) -> bool:
+def try_resume(node: Broker, client_id: str) -> bool:
     with contextlib.suppress(OSError, EOFError), contextlib.closing(MQTT.open(node.mqtt)) as client:
         connack = client.try_connect(client_id, clean=False, session_expiry=86_400)
         assert connack.code != 0 or connack.is_session_present, "the session is lost"
@@ -193,7 +193,7 @@ def measure_offline_sessions(cluster: MQTTCluster, count: int) -> None:
     began = time.monotonic()
     for node in cluster.nodes:
         node.launch()
-    wait_for(lambda: resumes(cluster[0], f"persistent-{count - 1}"), TIMEOUT)
+    wait_for(lambda: try_resume(cluster[0], f"persistent-{count - 1}"), TIMEOUT)
     print(f"the last session resumed {time.monotonic() - began:.2f} s after the restart of all nodes")
     cluster.wait_for_mqtt()
     print(f"resident memory after the restart: {resident_mebibytes(cluster)}")

@@ -33,19 +33,20 @@ STORE = "warren/mqtt/%2F"
 
 
 def probe(port: int, process: int, pipe: multiprocessing.connection.Connection) -> None:
-    """Pings for ever. Answers each request with the longest stall since the previous one, in milliseconds."""
+    """Pings the node forever. Answers each request with the longest stall since the previous request, in milliseconds.
+    """
     threads = [
         os.open(task / "schedstat", os.O_RDONLY) for task in pathlib.Path(f"/proc/{process}/task").iterdir()
         if (task / "comm").read_text().startswith("NIO-ELT")]
 
-    def used() -> list[int]:
+    def cpu_times() -> list[int]:
         return [int(os.pread(thread, 100, 0).split()[0]) for thread in threads]
 
     client, longest = MQTT.open(port).connect(), 0
     while True:
-        before = used()
+        before = cpu_times()
         client.ping()
-        longest = max(longest, *(after - start for after, start in zip(used(), before, strict=True)))
+        longest = max(longest, *(after - start for after, start in zip(cpu_times(), before, strict=True)))
         if pipe.poll(0.002):
             pipe.recv()
             pipe.send(longest / 1e6)
@@ -67,7 +68,7 @@ class Run:
         return float(self.pipe.recv())
 
     def report(self, step: str) -> None:
-        """Prints the figures of what has happened since the previous report."""
+        """Prints the longest stall and the elapsed time since the previous report, and the node's peak memory."""
         stall, seconds, self.began = self.longest_stall(), time.monotonic() - self.began, time.monotonic()
         print(f"{stall:7.0f} ms {peak_mebibytes(self.node):6} MiB {seconds:6.1f} s  {step}", flush=True)
 
@@ -92,7 +93,7 @@ class Run:
             self.site.keep(slow_reader(self.node.mqtt)).connect(f"slow-{number}", **options) for number in range(count)]
 
 
-def retained(run: Run) -> None:
+def load_retained_messages(run: Run) -> None:
     count = run.retain(100_000)
     run.report(f"{count:,} retained messages are published")
     reader = run.site.connect().subscribe("site/#", options=0)
@@ -106,7 +107,7 @@ def retained(run: Run) -> None:
     run.report("  they are cleared")
 
 
-def full(run: Run) -> None:
+def load_full_store(run: Run) -> None:
     count = run.retain(1_000_000)
     code = run.site.open().try_connect("device", will=Will("will")).code
     run.report(f"{count:,} retained messages fill the store: CONNACK {code} for a client with a will")
@@ -114,7 +115,7 @@ def full(run: Run) -> None:
     run.report("  a clean session subscribes to all of them")
 
 
-def backlog(run: Run) -> None:
+def load_offline_backlog(run: Run) -> None:
     run.fleet(3, "t", stays=False)
     count = publish_all(run.site.connect(), (("t", b"x") for _ in range(run.scaled(1_000_000))))
     run.report(f"{3 * count:,} messages wait for three offline sessions")
@@ -124,7 +125,7 @@ def backlog(run: Run) -> None:
     run.report("  the sessions are discarded")
 
 
-def broadcasts(run: Run) -> None:
+def load_broadcasts(run: Run) -> None:
     count = run.scaled(10_000)
     run.fleet(count, "all", stays=False)
     run.await_store("connected_sessions", 0)
@@ -138,7 +139,7 @@ def broadcasts(run: Run) -> None:
     run.report("  they expire")
 
 
-def shared(run: Run) -> None:
+def load_shared_subscription(run: Run) -> None:
     count = run.scaled(2_000)
     members = run.fleet(count, "$share/g/t", stays=True)
     assert publish_all(run.site.connect(), [("t", b"x")] * (50 * count)) == 50 * count
@@ -148,7 +149,7 @@ def shared(run: Run) -> None:
     run.report("  they leave at once")
 
 
-def large(run: Run, is_persistent: bool = True, is_retained: bool = False) -> None:
+def load_large_message(run: Run, is_persistent: bool = True, is_retained: bool = False) -> None:
     firmware, devices = os.urandom(8 << 20), run.slow_readers(run.scaled(200), is_persistent)
     if is_retained:
         assert run.site.connect().publish("firmware", firmware, retain=True) < 0x80
@@ -163,7 +164,7 @@ def large(run: Run, is_persistent: bool = True, is_retained: bool = False) -> No
         f"{'persistent' if is_persistent else 'clean'} sessions")
 
 
-def stalled(run: Run) -> None:
+def load_stalled_readers(run: Run) -> None:
     healthy, publisher, count = run.site.resume(0, "healthy").subscribe("t"), run.site.connect(), run.scaled(20_000)
 
     def rate() -> float:
@@ -180,9 +181,11 @@ def stalled(run: Run) -> None:
 
 
 LOADS: dict[str, Callable[[Run], None]] = {
-    "retained": retained, "full": full, "backlog": backlog, "broadcasts": broadcasts, "shared": shared,
-    "large-persistent": large, "large-clean": lambda run: large(run, is_persistent=False),
-    "large-retained": lambda run: large(run, is_persistent=False, is_retained=True), "stalled": stalled}
+    "retained": load_retained_messages, "full": load_full_store, "backlog": load_offline_backlog,
+    "broadcasts": load_broadcasts, "shared": load_shared_subscription,
+    "large-persistent": load_large_message, "large-clean": lambda run: load_large_message(run, is_persistent=False),
+    "large-retained": lambda run: load_large_message(run, is_persistent=False, is_retained=True),
+    "stalled": load_stalled_readers}
 
 
 @contextlib.contextmanager

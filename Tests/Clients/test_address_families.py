@@ -31,7 +31,7 @@ def add_interface(addresses):
         subprocess.run(["ip", *command.split()], check=True)
 
 
-def accepts(host, port):
+def is_listening(host, port):
     with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as client:
         return client.connect_ex((host, port)) == 0
 
@@ -57,10 +57,11 @@ def test_every_listener_binds_its_address(addresses, host, reachable, tmp_path):
             [BINARY, "server", "--config", ROOT / "Cluster/packaging/container.conf",
              *(f"--set={name}={value}" for name, value in settings.items())], env=CLEAN_ENVIRONMENT)
         try:
-            until(lambda: node.poll() is not None or all(accepts(each, port) for each in reachable for port in ports))
+            until(lambda: node.poll() is not None or all(
+                is_listening(each, port) for each in reachable for port in ports))
             assert node.poll() is None
             others = {*addresses, "127.0.0.1", "::1"} - set(reachable)
-            assert not [(each, port) for each in others for port in ports if accepts(each, port)]
+            assert not [(each, port) for each in others for port in ports if is_listening(each, port)]
             assert "::ffff:" not in subprocess.check_output(["ss", "-Hltn"], text=True)
         finally:
             node.kill()

@@ -56,7 +56,7 @@ def test_a_target_address_selects_the_exchange_and_the_key(proton_connect, new_q
 
 @pytest.mark.parametrize(
     "source", ["/queues/{}", "/amq/queue/{}", "/queue/{}", "{}", "queue://{}", "amqp://broker.example/queues/{}"])
-def test_a_source_address_selects_an_existing_queue_whatever_its_arguments(proton_connect, new_queue, source):
+def test_source_address_selects_an_existing_queue_regardless_of_its_arguments(proton_connect, new_queue, source):
     client, queue = proton_connect(), new_queue(max_length=5)
     client.publish(queue.address, b"found")
     assert client.take(source.format(queue.name))[0].body == b"found"
@@ -78,7 +78,7 @@ def test_a_plain_name_declares_a_missing_durable_queue(proton_connect, managemen
     assert queue["durable"] and not queue["auto_delete"] and not queue["exclusive"]
 
 
-def test_the_capability_topic_makes_a_plain_name_a_routing_key(wire_session, management, name):
+def test_topic_capability_makes_a_plain_name_a_routing_key(wire_session, management, name):
     receivers = [
         wire_session.receiver(None, source=composite("source", address=name, capabilities="topic")) for _ in range(2)]
     wire_session.sender(None, target=composite("target", address=name, capabilities="topic")).publish(b"news")
@@ -95,7 +95,7 @@ def test_version_1_addresses_can_be_turned_off(node, proton_connect):
     assert server.get("queues")[1] == []
 
 
-def test_a_bad_address_refuses_only_its_link(proton_connect, connect, management, new_name):
+def test_invalid_address_detaches_only_its_own_link(proton_connect, connect, management, new_name):
     client = proton_connect()
     other = connect().channel()
     other.exchange_declare(new_name, internal=True)
@@ -166,7 +166,7 @@ def test_a_dynamic_queue_is_deleted_with_its_link(wire_session, management, term
 
 
 @pytest.mark.parametrize("ending", ["detach", "end"])
-def test_a_dynamic_queue_is_deleted_if_its_link_ends_before_it_is_attached(wire_connect, node, ending):
+def test_dynamic_queue_is_deleted_if_its_link_ends_before_the_attach_completes(wire_connect, node, ending):
     server = node()
     session = wire_connect(port=server.amqp).log_in().begin()
     attach = composite("attach", name="brief", handle=0, role=RECEIVER, source=composite("source", dynamic=True))
@@ -178,7 +178,7 @@ def test_a_dynamic_queue_is_deleted_if_its_link_ends_before_it_is_attached(wire_
     Management.wait(lambda: [queue["name"] for queue in server.get("queues")[1]] == ["later"])
 
 
-def test_protons_request_client_gets_its_reply_from_another_node(proton_connect, new_queue):
+def test_proton_request_client_gets_a_reply_from_another_node(proton_connect, new_queue):
     queue, server = new_queue(), proton_connect(2)
     client = SyncRequestResponse(proton_connect(1), queue.address)
     client.sender.send(Message("ping", reply_to=client.reply_to, correlation_id="1"))
@@ -237,7 +237,7 @@ def environment():
     environment.close()
 
 
-def test_rabbitmqs_client_manages_queues_exchanges_and_bindings(environment, management, new_name):
+def test_rabbitmq_client_manages_queues_exchanges_and_bindings(environment, management, new_name):
     manager, api = environment.management(), management()
     manager.declare_exchange(rabbitmq.ExchangeSpecification(new_name, exchange_type=rabbitmq.ExchangeType.topic))
     manager.declare_queue(rabbitmq.QuorumQueueSpecification(new_name, max_len=7))
@@ -281,7 +281,7 @@ def management_link(session):
     return request
 
 
-def test_management_requests_have_http_statuses(wire_session, new_name):
+def test_management_responses_carry_http_status_codes(wire_session, new_name):
     request, queue, exchange = management_link(wire_session), f"/queues/{new_name}", f"/exchanges/{new_name}"
     quorum = {"arguments": {"x-queue-type": "quorum"}}
     for method, path, body, status in [
@@ -316,7 +316,8 @@ def test_a_binding_with_arguments_is_deleted_by_its_location(wire_session, new_q
     assert list(listed()) == [2]
 
 
-def test_an_exclusive_queue_of_the_management_link_belongs_to_its_connection(wire_connect, management, new_name):
+def test_exclusive_queue_declared_over_the_management_link_belongs_to_its_connection(
+        wire_connect, management, new_name):
     owner, other = (wire_connect().log_in().begin() for _ in range(2))
     status, queue = management_link(owner)("PUT", f"/queues/{new_name}", {"exclusive": True, "durable": False})
     assert (status, queue["name"], queue["vhost"], queue["exclusive"]) == (201, new_name, "/", True)

@@ -16,7 +16,7 @@ def bench(*options):
 @pytest.mark.parametrize("load", [
     "--window 5000", "--queues 4 --publishers 2 --consumers 2 --ack-every 7 --prefetch 10",
     "--window 0 --no-ack --prefetch 0 --rate 1000", "--backlog 20 --size 600000 --prefetch 1"])
-def test_the_benchmark_accounts_for_every_message(tmp_path, load):
+def test_benchmark_accounts_for_every_message(tmp_path, load):
     done = bench("--json", tmp_path / "report.json", *load.split())
     assert done.returncode == 0 and "over AMQP 1.0" in " ".join(done.stdout.split()), done.stdout + done.stderr
     report = json.loads((tmp_path / "report.json").read_text())

@@ -24,7 +24,7 @@ from wire import long, short
 
 pytest_plugins = ["amqp10", "amqp10_wire"]
 wait = Management.wait
-EVERYTHING = {"configure": ".*", "write": ".*", "read": ".*"}
+FULL_PERMISSIONS = {"configure": ".*", "write": ".*", "read": ".*"}
 
 
 @pytest.fixture
@@ -35,7 +35,7 @@ def user(management, name):
     def grant(**patterns):
         if api.ask("GET", f"users/{name}")[0] == 404:
             assert api.put(f"users/{name}", {"password": "secret", "tags": ""}) == 201
-        assert api.put(f"permissions/%2F/{name}", {**EVERYTHING, **patterns}) < 300
+        assert api.put(f"permissions/%2F/{name}", {**FULL_PERMISSIONS, **patterns}) < 300
         return {"user": name, "password": "secret"}
 
     yield grant
@@ -44,7 +44,7 @@ def user(management, name):
 
 # Logins
 
-def test_the_server_announces_what_clients_check(wire_connect):
+def test_server_announces_its_mechanisms_capabilities_and_limits(wire_connect):
     wire = wire_connect().log_in()
     assert {"PLAIN", "AMQPLAIN", "ANONYMOUS"} == set(wire.mechanisms)
     assert {"ANONYMOUS-RELAY", "LINK_PAIR_V1_0", "DELAYED_DELIVERY"} <= set(wire.opened.offered_capabilities)
@@ -97,7 +97,7 @@ def test_the_host_name_selects_the_virtual_host(proton_connect, management, name
     api = management()
     assert api.put(f"vhosts/{name}", {}) == 201
     try:
-        assert api.put(f"permissions/{name}/guest", EVERYTHING) < 300
+        assert api.put(f"permissions/{name}/guest", FULL_PERMISSIONS) < 300
         assert api.put(f"queues/{name}/{name}", {"durable": True}) == 201
         client = proton_connect(vhost=name)
         client.publish(f"/queues/{name}", b"inside")
@@ -109,7 +109,7 @@ def test_the_host_name_selects_the_virtual_host(proton_connect, management, name
         client.wait(lambda: False)
 
 
-def test_a_refused_virtual_host_is_explained(wire_connect, user, management):
+def test_refused_virtual_host_closes_the_connection_with_a_reason(wire_connect, user, management):
     login = user()
     assert management().delete(f"permissions/%2F/{login['user']}") == 204
     for fields in {"hostname": "vhost:missing"}, login:
@@ -125,7 +125,7 @@ def test_a_refused_virtual_host_is_explained(wire_connect, user, management):
 
 # Transports
 
-def test_tls_carries_messages_and_a_certificate_names_the_user(node, proton_connect, tmp_path):
+def test_tls_carries_messages_and_a_client_certificate_identifies_the_user(node, proton_connect, tmp_path):
     authority, port = Authority(tmp_path), free_port()
     certificate, key = authority.sign("server", "/CN=localhost")
     server = node(
@@ -134,7 +134,7 @@ def test_tls_carries_messages_and_a_certificate_names_the_user(node, proton_conn
         "ssl_options.fail_if_no_peer_cert=false", "ssl_cert_login_from=common_name", "auth_mechanisms.1=PLAIN",
         "auth_mechanisms.2=EXTERNAL")
     assert server.put("users/alice", {"password": "secret", "tags": ""})[0] == 201
-    assert server.put("permissions/%2F/alice", EVERYTHING)[0] < 300
+    assert server.put("permissions/%2F/alice", FULL_PERMISSIONS)[0] < 300
 
     def connect(subject=None, **options):
         domain = SSLDomain(SSLDomain.MODE_CLIENT)
@@ -163,7 +163,7 @@ def test_a_websocket_carries_messages(node):
         stream.close()
 
 
-def test_a_whole_exchange_can_be_sent_byte_by_byte_without_waiting(wire_connect, new_queue):
+def test_pipelined_handshake_can_be_sent_byte_by_byte(wire_connect, new_queue):
     wire = wire_connect()
     init = composite("sasl_init", mechanism="PLAIN", initial_response=b"\0guest\0guest")
     performatives = [
@@ -183,12 +183,12 @@ def test_idle_timeouts_apply_in_both_directions(node, wire_connect, proton_conne
     server = node("heartbeat=3")
     silent = wire_connect(port=server.amqp).log_in(idle_time_out=1000)
     # Proton sends empty frames while it waits, and closes the connection if the server sends none.
-    lively = proton_connect(port=server.amqp, heartbeat=3)
-    assert lively.receiver("q").is_silent(4)
+    heartbeating = proton_connect(port=server.amqp, heartbeat=3)
+    assert heartbeating.receiver("q").is_silent(4)
     assert silent.opened.idle_time_out == 1500
     assert silent.expect("close").error.condition == "amqp:resource-limit-exceeded"
     assert silent.heartbeats > 0
-    lively.publish("q", b"alive")
+    heartbeating.publish("q", b"alive")
 
 
 # Permissions
@@ -210,7 +210,7 @@ def test_a_missing_permission_refuses_only_the_link(proton_connect, new_queue, u
     assert client.take(allowed.address)[0].body == b"allowed"
 
 
-def refusal(link, message):
+def refusal_error(link, message):
     """Returns the condition with which the server rejects the message or detaches its link."""
     delivery_id, wire = link.send(message), link.session.wire
     while (answer := wire.read()).kind not in ("disposition", "detach"):
@@ -219,7 +219,7 @@ def refusal(link, message):
     return (answer if answer.kind == "detach" else answer.state).error.condition
 
 
-def test_each_message_needs_its_permissions(wire_connect, new_queue, user, management):
+def test_permissions_are_checked_for_each_relayed_message(wire_connect, new_queue, user, management):
     queue, login = new_queue(), user(write=r"^amq\.topic$")
     queue.bind("amq.topic", f"{queue.name}.*")
     topics = {"exchange": "amq.topic", "write": "public$", "read": ".*"}
@@ -227,9 +227,9 @@ def test_each_message_needs_its_permissions(wire_connect, new_queue, user, manag
     public, secret = (exchange_address("amq.topic", f"{queue.name}.{key}") for key in ("public", "secret"))
     session = wire_connect().log_in(**login).begin()
     for address in queue.address, secret:
-        assert refusal(session.sender(None), data(b"forbidden", address=address)) == "amqp:unauthorized-access"
+        assert refusal_error(session.sender(None), data(b"forbidden", address=address)) == "amqp:unauthorized-access"
     forged = data(b"forged", address=public, user_id=b"guest")
-    assert refusal(session.sender(None), forged) in ("amqp:unauthorized-access", "amqp:precondition-failed")
+    assert refusal_error(session.sender(None), forged) in ("amqp:unauthorized-access", "amqp:precondition-failed")
     session.sender(None).publish(data(b"allowed", address=public))
     assert bodies(session.receiver(queue.address).drain()) == [b"allowed"]
 
@@ -242,13 +242,13 @@ def test_revoked_permissions_stop_attached_links(wire_connect, new_queue, user):
     assert receiver.receive().body == b"allowed"
     user(write="^$", read="^$")
     assert receiver.failure() == "amqp:unauthorized-access"
-    assert refusal(sender, b"refused") == "amqp:unauthorized-access"
+    assert refusal_error(sender, b"refused") == "amqp:unauthorized-access"
     queue.await_counts(ready=1)
 
 
 # Alarms
 
-def test_an_alarm_withholds_credit_while_the_connection_goes_on_consuming(warren_cluster, wire_connect):
+def test_alarm_withholds_publisher_credit_but_does_not_stop_consumers(warren_cluster, wire_connect):
     cluster = warren_cluster(3)
     cluster[0].declare("q")
     session = wire_connect(port=cluster[0].amqp).log_in().begin()
@@ -321,13 +321,13 @@ def test_a_bad_handle_ends_only_its_session(wire_session, new_queue, condition, 
     wire_session.receiver(queue.address, credit=1).receive()
     offend(wire_session)
     assert wire_session.expect("end").error.condition == f"amqp:session:{condition}"
-    # The client may have sent this before it saw the end.
+    # A disposition that the client sent before it received the `end` must be ignored.
     wire_session.settle(0)
     wire_session.send("end")
     assert other.receiver(queue.address, credit=1).receive().body == b"held"
 
 
-def test_the_limits_of_links_and_sessions_apply(node, wire_connect):
+def test_session_and_link_limits_are_enforced(node, wire_connect):
     wire = wire_connect(port=node("session_max_per_connection=2", "link_max_per_session=2").amqp).log_in()
     full, other = wire.begin(), wire.begin()
     assert (wire.opened.channel_max, full.begun.handle_max) == (1, 1)
@@ -362,7 +362,7 @@ def compound(constructor, count, content):
     return constructor + struct.pack(">II", len(content) + 4, count) + content
 
 
-def test_a_described_user_id_cannot_name_another_user(wire_session, new_queue):
+def test_described_user_id_cannot_impersonate_another_user(wire_session, new_queue):
     queue = new_queue()
     sender = wire_session.sender(queue.address)
     for user_id in b"\xa0\5admin", b"\0\x53\1\xa0\5admin":
@@ -371,7 +371,7 @@ def test_a_described_user_id_cannot_name_another_user(wire_session, new_queue):
     assert wire_session.receiver(queue.address).drain() == []
 
 
-def test_nested_array_descriptors_do_not_multiply_the_work(wire_session):
+def test_nested_array_descriptors_are_rejected_with_a_decode_error(wire_session):
     # Each level would double the message ID if every element of an array had its own copy of the descriptor.
     value = b"\xb0" + long(b"x" * 100_000)
     for _ in range(14):
@@ -382,7 +382,7 @@ def test_nested_array_descriptors_do_not_multiply_the_work(wire_session):
     assert wire_session.disposition(request).state.error.condition == "amqp:decode-error"
 
 
-def test_a_repeated_annotation_does_not_multiply_the_work(wire_session, new_queue):
+def test_message_with_a_repeated_annotation_does_not_stall_its_link(wire_session, new_queue):
     pair = b"\xa3\7x-trace" + compound(b"\xf0", 256, b"\0\x40" * 30 + b"\x40")
     sender = wire_session.sender(new_queue().address)
     payload = b"\0\x53\x72" + compound(b"\xd1", 2000, pair * 1000) + NULL_BODY

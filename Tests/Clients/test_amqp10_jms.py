@@ -1,4 +1,4 @@
-"""What JMS applications do, as the frames that Qpid JMS sends for it."""
+"""JMS behaviour, tested with the frames that Qpid JMS sends."""
 import contextlib
 import urllib.parse
 import uuid
@@ -97,14 +97,14 @@ def take(link):
     return bodies(deliveries)
 
 
-def leave(link):
+def close_durable_consumer(link):
     """Closes a consumer of a durable subscription, which only detaches its link."""
     link.session.send("detach", handle=link.handle, closed=False)
     answer = link.expect("detach")
     assert not answer.closed and answer.error is None
 
 
-def refusal(link):
+def refusal_error(link):
     assert not (link.attached.source if link.attached.role == SENDER else link.attached.target)
     return link.failure()
 
@@ -115,7 +115,7 @@ def queues(api, name):
 
 @pytest.fixture
 def jms(wire_connect, management, name):
-    """Opens a `Client`. The queues that have the test's name in theirs are deleted afterwards."""
+    """Returns a factory of `Client`s. Afterwards, deletes the queues whose names contain the test's name."""
     yield lambda client_id=None, node=1, user="guest", **more: Client(wire_connect(node), client_id, user, **more)
     for queue in queues(management(), name):
         management().delete(f"queues/%2F/{urllib.parse.quote(queue, safe='')}")
@@ -128,11 +128,11 @@ def jms(wire_connect, management, name):
     ("{}", QUEUE, "/queues/{}"), ("queue://{}", QUEUE, "/queues/{}"), ("/queue/{}", QUEUE, "/queues/{}"),
     ("{}", TOPIC, "/topic/{}"), ("topic://{}", TOPIC, "/topic/{}"), ("/exchanges/amq.topic/{}", TOPIC, "/topic/{}"),
 ])
-def test_the_relay_reaches_what_a_named_producer_reaches(jms, name, address, kind, source, is_transacted):
+def test_anonymous_relay_and_named_producer_reach_the_same_destination(jms, name, address, kind, source, is_transacted):
     client, address, source = jms(), address.format(name), source.format(name)
     subscriber = client.session.receiver(source) if kind == TOPIC else None
     state, commit = client.transaction() if is_transacted else (None, None)
-    # The second message is on its way while the first one waits for its queue.
+    # The second message is in flight while the first one waits for its queue.
     sent = [
         client.relay.send(data(body, {"x-opt-jms-dest": byte(kind)}, address=address), state=state)
         for body in (b"1", b"2")]
@@ -143,7 +143,7 @@ def test_the_relay_reaches_what_a_named_producer_reaches(jms, name, address, kin
     assert take(subscriber or client.session.receiver(source)) == [b"1", b"2", b"3"]
 
 
-def test_a_queue_and_a_topic_of_one_name_are_different_destinations(jms, name):
+def test_queue_and_topic_with_the_same_name_are_different_destinations(jms, name):
     client = jms()
     queue, topic = client.consumer(name, QUEUE), client.consumer(name)
     for body, kind in (b"q1", QUEUE), (b"t1", TOPIC), (b"q2", QUEUE):
@@ -151,7 +151,7 @@ def test_a_queue_and_a_topic_of_one_name_are_different_destinations(jms, name):
     assert (take(queue), take(topic)) == ([b"q1", b"q2"], [b"t1"])
 
 
-def test_only_a_jms_message_makes_the_relay_look_for_its_queue(jms, management, name):
+def test_relay_rejects_a_jms_message_for_a_missing_queue_and_releases_other_messages(jms, management, name):
     client = jms()
     assert client.send(f"/queues/{name}", b"x", QUEUE).error.condition == "amqp:not-found"
     assert client.relay.outcome(data(b"x", address=name)).kind == "released"
@@ -159,7 +159,7 @@ def test_only_a_jms_message_makes_the_relay_look_for_its_queue(jms, management, 
 
 
 @pytest.mark.parametrize(("product", "kind"), [("QpidJMS", TOPIC), ("another client", QUEUE)])
-def test_only_a_jms_client_forwards_by_the_annotation(jms, name, product, kind):
+def test_relay_honours_the_jms_destination_annotation_only_for_jms_clients(jms, name, product, kind):
     client = jms(product=product)
     consumers = {each: client.consumer(name, each) for each in (QUEUE, TOPIC)}
     assert client.send(name, b"x", annotations={"x-routing-key": "former"}).kind == "accepted"
@@ -193,7 +193,7 @@ def test_a_delayed_message_to_a_topic_waits_in_each_subscription(jms, name):
         assert subscriber.receive().body == b"later" and subscriber.drain() == []
 
 
-def test_a_temporary_topic_has_subscribers_like_any_other(jms):
+def test_temporary_topic_delivers_to_all_its_subscribers(jms):
     owner, other = jms(), jms(node=2)
     target = composite("target", dynamic=True, capabilities="temporary-topic")
     first, second = (owner.session.attach(SENDER, target=target).attached.target.address for _ in range(2))
@@ -205,7 +205,7 @@ def test_a_temporary_topic_has_subscribers_like_any_other(jms):
 
 # Selectors
 
-def test_each_subscription_gets_what_its_selector_matches(jms, name):
+def test_each_subscription_gets_the_messages_that_match_its_selector(jms, name):
     client, expected = jms(name), {
         "n = 2": [b"2"], "n between 2 and 3": [b"2", b"3"], "missing <> 1": [], " ": [b"1", b"2", b"3"],
         "JMSDeliveryMode = 'PERSISTENT' AND n / 2 = 0": [b"1"]}
@@ -215,9 +215,9 @@ def test_each_subscription_gets_what_its_selector_matches(jms, name):
     assert {selector: take(link) for selector, link in subscribers.items()} == expected
 
 
-def test_an_excluded_message_is_not_stored(jms, management, name):
+def test_message_excluded_by_a_selector_is_not_stored(jms, management, name):
     client = jms(name)
-    leave(client.consumer(name, selector="n > 2", durable="d"))
+    close_durable_consumer(client.consumer(name, selector="n > 2", durable="d"))
     client.publish(name, 1, 2, 3)
     assert bodies(client.consumer(f"/queues/jms-durable:{name}:d", QUEUE, browse=True).drain()) == [b"3"]
 
@@ -241,7 +241,7 @@ def test_selectors_apply_to_the_messages_of_every_protocol(jms, connect, new_que
     assert subscriber.receive().body == b"wanted"
 
 
-def test_a_selector_applies_to_the_history_of_an_exchange(jms, management, name, request):
+def test_selector_applies_to_messages_replayed_by_a_recent_history_exchange(jms, management, name, request):
     client, topic = jms(), f"/exchanges/{name}/key"
     assert management().put(f"exchanges/%2F/{name}", {"type": "x-recent-history"}) == 201
     request.addfinalizer(lambda: management().delete(f"exchanges/%2F/{name}"))
@@ -250,10 +250,10 @@ def test_a_selector_applies_to_the_history_of_an_exchange(jms, management, name,
     assert take(client.consumer(topic, selector="n <> 2")) == [b"1", b"3"]
 
 
-def test_no_local_excludes_the_messages_of_the_own_client(jms, name):
+def test_no_local_excludes_messages_published_by_the_same_client(jms, name):
     client, other = jms(name), jms()
     subscriber = client.consumer(name, no_local=True)
-    leave(client.consumer(name, no_local=True, durable="d"))
+    close_durable_consumer(client.consumer(name, no_local=True, durable="d"))
     client.publish(name, 1)
     other.publish(name, 2)
     again = jms(name, node=2)
@@ -272,15 +272,15 @@ def test_a_browser_applies_its_selector(jms, new_queue):
 def test_a_filter_that_cannot_be_applied_is_refused(jms, new_queue, name, queue_type):
     client, queue = jms(), new_queue(queue_type=queue_type)
     for options in {"selector": "n = 2"}, {"no_local": True}:
-        assert refusal(client.consumer(queue.address, QUEUE, **options)) == "amqp:not-implemented"
+        assert refusal_error(client.consumer(queue.address, QUEUE, **options)) == "amqp:not-implemented"
     for selector in "n = ", "JMSRedelivered", 5:
-        assert refusal(client.consumer(name, selector=selector)) == "amqp:invalid-field"
+        assert refusal_error(client.consumer(name, selector=selector)) == "amqp:invalid-field"
     for descriptor, value in (symbol("amqp:sql-filter"), "n = 2"), (ulong(0x468C00000001), "a.*"):
         link = client.session.receiver(f"/topic/{name}", filter=symbols({"f": Described(descriptor, value)}))
-        assert refusal(link) == "amqp:not-implemented"
+        assert refusal_error(link) == "amqp:not-implemented"
 
 
-def test_a_queue_does_not_keep_the_stream_filter_that_it_ignores(jms, management, new_queue):
+def test_queue_drops_a_stream_filter_from_the_attach_and_the_consumer_arguments(jms, management, new_queue):
     queue, name = new_queue(), symbol("rabbitmq:stream-filter")
     link = jms().session.receiver(queue.address, filter={name: Described(name, ["value"] * 1000)})
     assert link.attached.source and not link.attached.source.filter
@@ -293,15 +293,15 @@ def test_a_queue_does_not_keep_the_stream_filter_that_it_ignores(jms, management
 def test_a_durable_subscription_collects_messages_until_it_is_deleted(jms, management, name):
     client = jms(name)
     subscriber = client.consumer(name, durable="d")
-    assert refusal(jms(name, node=2).consumer(name, durable="d")) == "amqp:resource-locked"
+    assert refusal_error(jms(name, node=2).consumer(name, durable="d")) == "amqp:resource-locked"
     assert jms(name).unsubscribe("d") == "amqp:resource-locked"
-    leave(subscriber)
+    close_durable_consumer(subscriber)
     client.publish(name, 1, 2)
     assert take(jms(name + "-other").consumer(name, durable="d")) == []
     later = jms(name, node=3)
     subscriber = later.consumer(name, durable="d")
     assert take(subscriber) == [b"1", b"2"]
-    leave(subscriber)
+    close_durable_consumer(subscriber)
     assert later.unsubscribe("d") is None
     assert queues(management(3), name) == [f"jms-durable:{name}-other:d"]
     assert later.unsubscribe("d") == "amqp:not-found"
@@ -310,7 +310,7 @@ def test_a_durable_subscription_collects_messages_until_it_is_deleted(jms, manag
 @pytest.mark.parametrize("change", [{"selector": "n > 1"}, {"address": "{}.new"}, {"no_local": True}], ids=str)
 def test_a_changed_durable_subscription_starts_empty(jms, name, change):
     client, publisher = jms(name), jms()
-    leave(client.consumer(name, selector="n > 0", durable="d"))
+    close_durable_consumer(client.consumer(name, selector="n > 0", durable="d"))
     publisher.publish(name, 5)
     wanted = {"address": "{}", "selector": "n > 0", **change}
     topic = wanted.pop("address").format(name)
@@ -328,39 +328,39 @@ def test_the_consumers_of_a_shared_subscription_share_its_messages(jms, manageme
     options = {"shared": name, "durable": name if is_durable else None}
     first, second = (
         client.consumer(name, selector="n > 0", count=count, **options) for count, client in enumerate(clients, 1))
-    assert refusal(clients[0].consumer(name, selector="n > 1", count=3, **options)) == "amqp:resource-locked"
+    assert refusal_error(clients[0].consumer(name, selector="n > 1", count=3, **options)) == "amqp:resource-locked"
     clients[0].publish(name, 0, 1, 2, 3)
     first.grant(1)
     clients[0].session.settle((delivery := first.receive()).delivery_id)
     assert (delivery.body, take(second)) == (b"1", [b"2", b"3"])
-    (leave if is_durable else type(first).detach)(first)
+    (close_durable_consumer if is_durable else type(first).detach)(first)
     assert not is_durable or clients[0].unsubscribe(name) == "amqp:resource-locked"
-    (leave if is_durable else type(second).detach)(second)
+    (close_durable_consumer if is_durable else type(second).detach)(second)
     assert not is_durable or clients[1].unsubscribe(name) is None
     management().wait(lambda: not queues(management(), name))
 
 
-def test_a_subscription_replaces_neither_one_of_another_kind_nor_an_ordinary_queue(jms, management, name):
+def test_subscription_does_not_replace_another_subscription_type_or_an_ordinary_queue(jms, management, name):
     client = jms(name)
-    leave(client.consumer(name, durable="d"))
+    close_durable_consumer(client.consumer(name, durable="d"))
     assert management().put(f"queues/%2F/jms-durable:{name}:q", {"durable": True}) == 201
     client.publish(name, 1)
-    assert refusal(client.consumer(name, durable="d", shared="d")) == "amqp:precondition-failed"
-    assert refusal(client.consumer(name, durable="q")) == client.unsubscribe("q") == "amqp:precondition-failed"
+    assert refusal_error(client.consumer(name, durable="d", shared="d")) == "amqp:precondition-failed"
+    assert refusal_error(client.consumer(name, durable="q")) == client.unsubscribe("q") == "amqp:precondition-failed"
     assert take(client.consumer(name, durable="d")) == [b"1"]
 
 
-def test_subscriptions_and_the_relay_need_the_usual_permissions(jms, management, name, request):
+def test_subscriptions_and_the_relay_check_permissions(jms, management, name, request):
     api = management()
     api.put(f"users/{name}", {"password": name, "tags": ""})
     request.addfinalizer(lambda: api.delete(f"users/{name}"))
     api.put(f"permissions/%2F/{name}", {"configure": ":mine$", "write": ".*", "read": ".*"})
     api.put(f"topic-permissions/%2F/{name}", {"exchange": "amq.topic", "write": ".*", "read": f"^{name}$"})
     client = jms(name, user=name)
-    leave(client.consumer(name, durable="mine"))
+    close_durable_consumer(client.consumer(name, durable="mine"))
     client.publish(name, 1)
     for address, subscription in (name, "other"), ("forbidden", "mine"):
-        assert refusal(client.consumer(address, durable=subscription)) == "amqp:unauthorized-access"
+        assert refusal_error(client.consumer(address, durable=subscription)) == "amqp:unauthorized-access"
     assert client.send(name, b"x", QUEUE).error.condition == "amqp:unauthorized-access"
     assert take(client.consumer(name, durable="mine")) == [b"1"]
     assert queues(api, name) == [f"jms-durable:{name}:mine"]
@@ -389,7 +389,7 @@ ENDINGS = {
 
 @pytest.mark.parametrize("queue_type", ["quorum", "classic"])
 @pytest.mark.parametrize("ending", ENDINGS)
-def test_the_delivery_count_shows_every_delivery_that_may_have_been_processed(jms, new_queue, queue_type, ending):
+def test_delivery_count_includes_every_delivery_that_may_have_been_processed(jms, new_queue, queue_type, ending):
     client, queue, (end, count) = jms(), new_queue(queue_type=queue_type), ENDINGS[ending]
     client.publish(queue.address, *range(5))
     consumer = client.consumer(queue.address, QUEUE)
@@ -399,7 +399,7 @@ def test_the_delivery_count_shows_every_delivery_that_may_have_been_processed(jm
     assert [successor.receive().message.delivery_count for _ in range(5)] == [count] * 5
 
 
-def test_the_delivery_count_shows_the_deliveries_of_a_node_that_has_failed(node, wire_connect):
+def test_delivery_count_includes_deliveries_before_a_node_failure(node, wire_connect):
     server = node()
     client = Client(wire_connect(port=server.amqp), "client", "guest")
     consumer = client.consumer("topic", durable="d")

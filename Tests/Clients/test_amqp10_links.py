@@ -9,14 +9,14 @@ from proton import Delivery, Described, Message, int32, symbol, uint, ulong
 from proton.reactor import AtMostOnce
 
 pytest_plugins = ["amqp10", "amqp10_wire"]
-TEN = [b"%d" % number for number in range(10)]
+TEN_BODIES = [b"%d" % number for number in range(10)]
 
 
 @pytest.fixture
-def filled(new_queue, wire_connect):
+def filled_queue(new_queue, wire_connect):
     """A queue with ten messages."""
     queue = new_queue()
-    wire_connect().log_in().begin().sender(queue.address).publish(*TEN)
+    wire_connect().log_in().begin().sender(queue.address).publish(*TEN_BODIES)
     return queue
 
 
@@ -26,34 +26,34 @@ def receive(link, count):
 
 # Flow control
 
-def test_more_messages_than_any_window_or_credit_arrive_in_order(proton_connect, new_queue):
+def test_messages_beyond_the_initial_window_and_credit_arrive_in_order(proton_connect, new_queue):
     queue, sent = new_queue(), [b"%d" % number for number in range(4500)]
     proton_connect(2).publish(queue.address, *sent)
     assert [message.body for message in proton_connect(3).take(queue.address, len(sent))] == sent
     queue.await_counts(ready=0)
 
 
-def test_a_closed_session_window_holds_transfers_until_it_reopens(wire_connect, filled):
+def test_a_closed_session_window_holds_transfers_until_it_reopens(wire_connect, filled_queue):
     session = wire_connect().log_in().begin(window=3)
-    receiver = session.receiver(filled.address, credit=10)
-    assert bodies(receive(receiver, 3)) == TEN[:3] and receiver.is_silent()
+    receiver = session.receiver(filled_queue.address, credit=10)
+    assert bodies(receive(receiver, 3)) == TEN_BODIES[:3] and receiver.is_silent()
     other = session.wire.begin()
-    other.sender(filled.address).publish(b"other sessions go on")
+    other.sender(filled_queue.address).publish(b"other sessions go on")
     session.window = 100
     session.flow()
-    assert bodies(receive(receiver, 7)) == TEN[3:]
+    assert bodies(receive(receiver, 7)) == TEN_BODIES[3:]
 
 
 @pytest.mark.parametrize("queue_type", ["quorum", "stream"])
-def test_credit_that_comes_while_the_window_is_closed_keeps_the_order(wire_connect, new_queue, queue_type):
+def test_credit_changes_while_the_window_is_closed_preserve_message_order(wire_connect, new_queue, queue_type):
     session, queue = wire_connect().log_in().begin(window=1), new_queue(queue_type=queue_type)
     receiver = session.receiver(queue.address, credit=10)
-    session.sender(queue.address).publish(*TEN)
-    assert receiver.receive().body == TEN[0] and receiver.is_silent(0.1)
+    session.sender(queue.address).publish(*TEN_BODIES)
+    assert receiver.receive().body == TEN_BODIES[0] and receiver.is_silent(0.1)
     for window, credit in (0, 0), (1, 0), (0, 0), (0, 9), (100, 9):
         session.window = window
         receiver.grant(credit)
-    assert bodies(receive(receiver, 9)) == TEN[1:]
+    assert bodies(receive(receiver, 9)) == TEN_BODIES[1:]
 
 
 def test_the_session_window_counts_the_frames_of_a_message(wire_connect, new_queue):
@@ -70,21 +70,21 @@ def test_the_session_window_counts_the_frames_of_a_message(wire_connect, new_que
     assert b"".join(frame.payload for frame in frames).endswith(body)
 
 
-def test_messages_behind_a_window_that_stays_closed_go_to_other_consumers(wire_connect, wire_session, filled):
-    stalled = wire_connect().log_in().begin(window=1).receiver(filled.address, credit=10)
+def test_messages_blocked_by_a_closed_window_go_to_other_consumers(wire_connect, wire_session, filled_queue):
+    stalled = wire_connect().log_in().begin(window=1).receiver(filled_queue.address, credit=10)
     stalled.receive()
-    assert sorted(bodies(receive(wire_session.receiver(filled.address, credit=10), 9))) == TEN[1:]
+    assert sorted(bodies(receive(wire_session.receiver(filled_queue.address, credit=10), 9))) == TEN_BODIES[1:]
 
 
-def test_only_a_flow_frame_renews_credit(wire_session, filled):
-    receiver = wire_session.receiver(filled.address, credit=3)
+def test_only_a_flow_frame_renews_credit(wire_session, filled_queue):
+    receiver = wire_session.receiver(filled_queue.address, credit=3)
     first = receive(receiver, 3)
     wire_session.settle(first[0].delivery_id, first[-1].delivery_id)
-    filled.await_counts(ready=7)
+    filled_queue.await_counts(ready=7)
     # This flow frame was written before the three messages arrived, so it allows only one more.
     wire_session.flow(handle=receiver.handle, delivery_count=receiver.delivery_count - 3, link_credit=4)
-    assert receiver.receive().body == TEN[3] and receiver.is_silent()
-    filled.await_counts(ready=6, unacknowledged=1)
+    assert receiver.receive().body == TEN_BODIES[3] and receiver.is_silent()
+    filled_queue.await_counts(ready=6, unacknowledged=1)
 
 
 def test_lowered_credit_takes_effect(wire_session, new_queue):
@@ -92,15 +92,16 @@ def test_lowered_credit_takes_effect(wire_session, new_queue):
     receiver = wire_session.receiver(queue.address, credit=100)
     receiver.grant(2, echo=True)
     receiver.expect("flow", link_credit=2)
-    wire_session.sender(queue.address).publish(*TEN)
-    assert bodies(receive(receiver, 2)) == TEN[:2]
+    wire_session.sender(queue.address).publish(*TEN_BODIES)
+    assert bodies(receive(receiver, 2)) == TEN_BODIES[:2]
     # Credit that is lowered below the messages in flight is zero, and does not wrap around.
     wire_session.flow(handle=receiver.handle, delivery_count=receiver.delivery_count - 2, link_credit=1, echo=True)
     assert receiver.expect("flow", delivery_count=receiver.delivery_count).link_credit == 0 and receiver.is_silent()
-    assert bodies(receiver.drain()) == TEN[2:]
+    assert bodies(receiver.drain()) == TEN_BODIES[2:]
 
 
-def test_a_receiver_without_credit_takes_nothing_from_others(wire_session, proton_connect, new_queue):
+def test_receiver_without_credit_does_not_withhold_messages_from_other_receivers(
+        wire_session, proton_connect, new_queue):
     queue = new_queue()
     never, spent, revoked = (wire_session.receiver(queue.address) for _ in range(3))
     sender = wire_session.sender(queue.address)
@@ -110,8 +111,8 @@ def test_a_receiver_without_credit_takes_nothing_from_others(wire_session, proto
     revoked.grant(5)
     revoked.grant(0, echo=True)
     revoked.expect("flow", link_credit=0)
-    sender.publish(*TEN)
-    assert [message.body for message in proton_connect(2).take(queue.address, 10)] == TEN
+    sender.publish(*TEN_BODIES)
+    assert [message.body for message in proton_connect(2).take(queue.address, 10)] == TEN_BODIES
     assert never.drain() == spent.drain() == revoked.drain() == []
 
 
@@ -139,9 +140,9 @@ def test_proton_drains_more_than_the_server_sends_at_once(proton_connect, new_qu
     assert len(receiver.drain(100_000)) == 2500 and receiver.link.credit == 0
 
 
-def test_the_answer_to_a_drain_waits_behind_a_closed_window(wire_connect, filled):
+def test_drain_response_waits_until_the_session_window_reopens(wire_connect, filled_queue):
     session = wire_connect().log_in().begin(window=4)
-    receiver = session.receiver(filled.address)
+    receiver = session.receiver(filled_queue.address)
     limit = receiver.delivery_count + 20
     receiver.grant(20, drain=True)
     receive(receiver, 4)
@@ -156,16 +157,16 @@ def test_serial_numbers_wrap_around(wire_connect, new_queue):
     queue, start = new_queue(), 2**32 - 3
     session = wire_connect().log_in().begin(first_id=start)
     sender = session.sender(queue.address, initial_delivery_count=start)
-    for body in TEN:
+    for body in TEN_BODIES:
         assert sender.outcome(body).kind == "accepted"
     session.flow(handle=sender.handle, delivery_count=7, link_credit=0, echo=True)
     assert sender.expect("flow", delivery_count=7, next_incoming_id=7).link_credit > 0
     receiver = session.receiver(queue.address, credit=2**32 - 1)
-    assert bodies(receive(receiver, 10)) == TEN
+    assert bodies(receive(receiver, 10)) == TEN_BODIES
 
 
-def test_echo_is_answered_for_sessions_and_links(wire_session, filled):
-    receiver, sender = wire_session.receiver(filled.address, credit=4), wire_session.sender(filled.address)
+def test_echo_is_answered_for_sessions_and_links(wire_session, filled_queue):
+    receiver, sender = wire_session.receiver(filled_queue.address, credit=4), wire_session.sender(filled_queue.address)
     receive(receiver, 4)
     sender.publish(b"one more")
     wire_session.flow(echo=True)
@@ -180,7 +181,7 @@ def test_echo_is_answered_for_sessions_and_links(wire_session, filled):
 
 # Outcomes
 
-def test_released_and_modified_return_a_message(proton_connect, new_queue):
+def test_released_and_modified_outcomes_requeue_a_message(proton_connect, new_queue):
     client, queue = proton_connect(), new_queue()
     client.publish(queue.address, b"again")
     receiver, seen = client.receiver(queue.address), []
@@ -206,20 +207,20 @@ def test_rejected_and_undeliverable_messages_become_dead_letters(proton_connect,
         client.publish(queue.address, body)
         for settlement in settlements:
             receiver.settle(receiver.receive()[1], *settlement)
-    letters = client.take(dead.address, 3)
-    assert [(letter.body, letter.annotations["x-first-death-reason"]) for letter in letters] == [
+    dead_letters = client.take(dead.address, 3)
+    assert [(dead_letter.body, dead_letter.annotations["x-first-death-reason"]) for dead_letter in dead_letters] == [
         (b"rejected", "rejected"), (b"undeliverable", "rejected"), (b"limit", "delivery_limit")]
 
 
-def test_a_disposition_covers_a_range_with_gaps_over_several_links(wire_session, filled, new_queue):
+def test_a_disposition_covers_a_range_with_gaps_over_several_links(wire_session, filled_queue, new_queue):
     other = new_queue()
-    wire_session.sender(other.address).publish(*TEN)
-    deliveries = wire_session.receiver(filled.address).drain() + wire_session.receiver(other.address).drain()
+    wire_session.sender(other.address).publish(*TEN_BODIES)
+    deliveries = wire_session.receiver(filled_queue.address).drain() + wire_session.receiver(other.address).drain()
     ids = [delivery.delivery_id for delivery in deliveries]
     assert ids == list(range(ids[0], ids[0] + 20))
     wire_session.settle(ids[5], state=RELEASED)
     wire_session.settle(ids[1], ids[17])
-    filled.await_counts(ready=1, unacknowledged=1)
+    filled_queue.await_counts(ready=1, unacknowledged=1)
     other.await_counts(ready=0, unacknowledged=2)
     # A range of two billion IDs must not take two billion steps.
     wire_session.settle(ids[0], ids[0] + 2_000_000_000)
@@ -250,21 +251,23 @@ def test_a_publisher_gets_an_outcome_for_each_message(wire_session, new_queue):
     assert refused.state.error.info["reason"] == "maxlen"
 
 
-def test_an_overdue_delivery_is_requeued_and_its_link_detached(wire_session, filled):
+def test_consumer_timeout_requeues_the_delivery_and_detaches_the_link(wire_session, filled_queue):
     properties = symbols({"rabbitmq:consumer-timeout": uint(500)})
-    slow, other = wire_session.receiver(filled.address, 1, properties=properties), wire_session.receiver(filled.address)
+    slow, other = (
+        wire_session.receiver(filled_queue.address, 1, properties=properties),
+        wire_session.receiver(filled_queue.address))
     slow.receive()
     assert slow.failure()
-    assert sorted(bodies(other.drain())) == TEN
+    assert sorted(bodies(other.drain())) == TEN_BODIES
 
 
-def test_a_browser_leaves_messages_in_the_queue(wire_session, filled):
-    source = composite("source", address=filled.address, distribution_mode="copy")
+def test_a_browser_leaves_messages_in_the_queue(wire_session, filled_queue):
+    source = composite("source", address=filled_queue.address, distribution_mode="copy")
     browser = wire_session.receiver(None, credit=3, source=source)
     assert browser.attached.source.distribution_mode == "copy"
-    assert bodies(receive(browser, 3) + browser.drain()) == TEN
-    deliveries = wire_session.receiver(filled.address).drain()
-    assert bodies(deliveries) == TEN and all(delivery.message.first_acquirer for delivery in deliveries)
+    assert bodies(receive(browser, 3) + browser.drain()) == TEN_BODIES
+    deliveries = wire_session.receiver(filled_queue.address).drain()
+    assert bodies(deliveries) == TEN_BODIES and all(delivery.message.first_acquirer for delivery in deliveries)
 
 
 # Settlement modes
@@ -290,15 +293,15 @@ def test_proton_sends_and_receives_at_most_once_beyond_the_first_credit(proton_c
 
 
 @pytest.mark.parametrize("mode", [FIRST, SECOND], ids=["first", "second"])
-def test_the_server_settles_when_a_receiver_sends_an_unsettled_outcome(wire_session, filled, mode):
-    receiver = wire_session.receiver(filled.address, credit=1, rcv_settle_mode=mode)
+def test_the_server_settles_when_a_receiver_sends_an_unsettled_outcome(wire_session, filled_queue, mode):
+    receiver = wire_session.receiver(filled_queue.address, credit=1, rcv_settle_mode=mode)
     delivery_id = receiver.receive().delivery_id
     wire_session.settle(delivery_id, settled=False)
     assert wire_session.disposition(delivery_id, SENDER).settled
-    filled.await_counts(ready=9)
+    filled_queue.await_counts(ready=9)
 
 
-def test_a_publisher_that_asks_for_mode_second_gets_mode_first(wire_session, new_queue):
+def test_publisher_requesting_settle_mode_second_gets_settle_mode_first(wire_session, new_queue):
     sender = wire_session.sender(new_queue().address, rcv_settle_mode=SECOND)
     disposition = wire_session.disposition(sender.send(b"x"))
     assert disposition.state.kind == "accepted"
@@ -313,11 +316,11 @@ def test_the_bare_message_and_the_footer_arrive_unchanged(wire_session, new_queu
 
     properties = section(0x73, [uuid.uuid4(), None, "to", "subject", "reply", b"\0\xff"])
     # The descriptor is a symbol and the string has a four-byte length, so encoding them again would change them.
-    wasteful = b"\0\xa3\x11amqp:amqp-value:*\xb1\0\0\0\2hi"
+    non_canonical = b"\0\xa3\x11amqp:amqp-value:*\xb1\0\0\0\2hi"
     sent = [
         properties + section(0x74, {"n": int32(1)}) + section(0x75, b"one") + section(0x75, b"two")
         + section(0x78, symbols({"x-checksum": b"1234"})),
-        section(0x76, [1, "a"]) + section(0x76, [None]), properties + wasteful, section(0x77, None)]
+        section(0x76, [1, "a"]) + section(0x76, [None]), properties + non_canonical, section(0x77, None)]
     queue = new_queue()
     sender = wire_session.sender(queue.address)
     annotations = section(0x71, symbols({"x-hop": "one hop"})) + section(0x72, symbols({"x-kept": "yes"}))
@@ -329,7 +332,7 @@ def test_the_bare_message_and_the_footer_arrive_unchanged(wire_session, new_queu
         assert delivery.message.annotations == {"x-kept": "yes", "x-exchange": "", "x-routing-key": queue.name}
 
 
-def test_large_messages_pass_in_frames_of_the_agreed_size(proton_connect, wire_connect, new_queue):
+def test_large_messages_are_split_into_frames_of_the_negotiated_size(proton_connect, wire_connect, new_queue):
     queue, body = new_queue(), os.urandom(6 << 20)
     proton_connect(2).publish(queue.address, body, Message({symbol("key"): "x" * 200_000}))
     assert proton_connect(3, max_frame_size=4096).take(queue.address)[0].body == body
@@ -354,15 +357,15 @@ def test_frames_of_several_links_may_interleave_and_an_aborted_message_is_droppe
 
 def test_a_message_above_the_size_limit_detaches_its_link(node, wire_connect):
     session = wire_connect(port=node("max_message_size=5000").amqp).log_in().begin()
-    whole, endless, other = (session.sender("q") for _ in range(3))
-    assert whole.attached.max_message_size == 5000
+    complete, unfinished, other = (session.sender("q") for _ in range(3))
+    assert complete.attached.max_message_size == 5000
     largest = b"x" * (5000 - len(data(b"x" * 1000).encode()) + 1000)
-    whole.send(largest + b"x")
-    assert whole.failure() == "amqp:link:message-size-exceeded"
+    complete.send(largest + b"x")
+    assert complete.failure() == "amqp:link:message-size-exceeded"
     # The server does not wait for the last frame.
-    endless.start(data(b"x" * 50_000).encode()[:3000], more=True)
-    endless.transfer(b"x" * 3000, more=True)
-    assert endless.failure() == "amqp:link:message-size-exceeded"
+    unfinished.start(data(b"x" * 50_000).encode()[:3000], more=True)
+    unfinished.transfer(b"x" * 3000, more=True)
+    assert unfinished.failure() == "amqp:link:message-size-exceeded"
     other.publish(largest)
     assert bodies(session.receiver("q").drain()) == [largest]
 

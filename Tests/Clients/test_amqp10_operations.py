@@ -55,7 +55,7 @@ def test_clients_are_labelled_by_protocol(node, proton_connect):
         client.wait(lambda: False)
 
 
-def test_the_settings_reach_the_client(node, proton_connect):
+def test_vhost_session_and_anonymous_login_settings_apply_to_clients(node, proton_connect):
     broker = node()
     assert broker.ask("PUT", "vhosts/shop", {})[0] == 201
     assert broker.ask("PUT", "users/device", {"password": "secret", "tags": ""})[0] == 201
@@ -69,7 +69,7 @@ def test_the_settings_reach_the_client(node, proton_connect):
     assert [(one["user"], one["vhost"]) for one in get(broker, "connections")] == [("device", "shop")]
 
 
-def test_a_list_of_mechanisms_without_anonymous_refuses_such_clients(node, proton_connect):
+def test_anonymous_clients_are_refused_unless_auth_mechanisms_lists_anonymous(node, proton_connect):
     broker = node("auth_mechanisms.1=PLAIN")
     proton_connect(port=broker.amqp)
     for options in ({"allowed_mechs": "ANONYMOUS"}, {"sasl_enabled": False}):
@@ -77,11 +77,11 @@ def test_a_list_of_mechanisms_without_anonymous_refuses_such_clients(node, proto
             proton_connect(port=broker.amqp, user=None, **options)
 
 
-def test_the_example_of_stream_filters(node):
+def test_manual_example_of_stream_filters_runs(node):
     broker = node()
     assert broker.ask("PUT", "queues/%2F/sales", {"durable": True, "arguments": {"x-queue-type": "stream"}})[0] == 201
     program, = blocks(sections("streams")["Filters"], "python")
-    # The second condition is true only if the node knows the time.
+    # The added condition is true only if UTC() returns the current time.
     program = program.replace("5672", str(broker.amqp)).replace("> 100", "> 100 AND UTC() > 1700000000000")
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=False)
     assert result.stdout == "large\n", result.stderr

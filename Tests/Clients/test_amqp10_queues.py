@@ -65,7 +65,7 @@ def test_single_active_consumers_are_told_whether_they_are_active(wire_connect, 
     second.session.settle(second.receive().delivery_id)
     preferred = attach(priority=5)
     assert not is_active(second)
-    # The new consumer may be told first that it waits.
+    # The new consumer may first be told that it is inactive.
     assert is_active(preferred) or is_active(preferred)
     sender.publish(b"next")
     assert preferred.receive().body == b"next"
@@ -113,12 +113,13 @@ def test_modified_merges_annotations_and_a_dead_letter_keeps_them(proton_connect
     message, delivery = receiver.receive()
     assert (message.annotations["x-opt-kept"], message.annotations["x-opt-step"]) == (1, "one")
     receiver.settle(delivery, Delivery.MODIFIED, undeliverable=True, annotations={"x-opt-step": "two"})
-    [letter] = proton_connect(2).take(dead.address)
-    assert (letter.body, letter.subject) == (b"body", "subject")
-    assert [letter.annotations[f"x-opt-{key}"] for key in ("kept", "step", "list")] == [1, "two", [1, {"a": b"\0"}]]
+    [dead_letter] = proton_connect(2).take(dead.address)
+    assert (dead_letter.body, dead_letter.subject) == (b"body", "subject")
+    assert [dead_letter.annotations[f"x-opt-{key}"] for key in ("kept", "step", "list")] == [
+        1, "two", [1, {"a": b"\0"}]]
 
 
-def test_modified_refuses_an_annotation_without_the_prefix(wire_session, new_queue):
+def test_modified_outcome_with_an_annotation_without_the_x_prefix_fails_the_link(wire_session, new_queue):
     queue = new_queue()
     wire_session.sender(queue.address).publish(b"kept")
     receiver = wire_session.receiver(queue.address, credit=1)
@@ -128,16 +129,16 @@ def test_modified_refuses_an_annotation_without_the_prefix(wire_session, new_que
     queue.await_counts(ready=1)
 
 
-def test_a_dead_letter_lists_its_deaths(wire_session, new_queue):
+def test_dead_letter_carries_its_death_history_in_annotations(wire_session, new_queue):
     dead = new_queue()
     rejecting = new_queue(dead_letter_exchange="", dead_letter_routing_key=dead.name)
     expiring = new_queue(dead_letter_exchange="", dead_letter_routing_key=rejecting.name)
     began = now()
     wire_session.sender(expiring.address).publish(data(b"body", ttl=0.05, id=ulong(7)))
     wire_session.settle(wire_session.receiver(rejecting.address, credit=1).receive().delivery_id, state=REJECTED)
-    letter = wire_session.receiver(dead.address, credit=1).receive()
-    annotations = letter.message.annotations
-    assert (letter.body, letter.message.id, letter.message.ttl) == (b"body", 7, 0)
+    dead_letter = wire_session.receiver(dead.address, credit=1).receive()
+    annotations = dead_letter.message.annotations
+    assert (dead_letter.body, dead_letter.message.id, dead_letter.message.ttl) == (b"body", 7, 0)
     assert [annotations[f"x-{end}-death-{field}"] for end in ("first", "last") for field in ("queue", "reason")] == [
         expiring.name, "expired", rejecting.name, "rejected"]
     deaths = list(annotations["x-opt-deaths"].elements)
@@ -193,7 +194,7 @@ def test_a_stream_is_read_from_an_offset(proton_connect, new_queue):
             (offset, b"%d" % offset) for offset in range(start, 6)]
 
 
-def test_the_distribution_mode_copy_reads_a_stream_as_usual(wire_session, new_queue):
+def test_distribution_mode_copy_is_accepted_for_a_stream(wire_session, new_queue):
     stream = new_queue(queue_type="stream")
     wire_session.sender(stream.address).publish(b"stored")
     source = composite("source", address=stream.address, distribution_mode="copy", filter=filter_set(FROM_FIRST))
@@ -244,7 +245,7 @@ def test_messages_that_a_filter_skips_use_no_credit(proton_connect, wire_session
     ("quorum", {**FROM_FIRST, "rabbitmq:stream-filter": "asia", "rabbitmq:stream-match-unfiltered": False}),
     ("stream", {"example:unknown": "anything"}),
 ], ids=["queue", "unknown"])
-def test_a_filter_that_is_not_in_force_is_absent_from_the_answer(wire_session, new_queue, queue_type, wanted):
+def test_ignored_filter_is_omitted_from_the_attach_response(wire_session, new_queue, queue_type, wanted):
     queue = new_queue(queue_type=queue_type)
     receiver = wire_session.receiver(queue.address, credit=1, filter=filter_set(wanted))
     assert not receiver.attached.source.filter
@@ -263,7 +264,7 @@ def test_a_queue_refuses_a_filter_that_would_exclude_messages(wire_session, new_
 @pytest.mark.parametrize("wanted", [
     {"amqp:sql-filter": "size >"}, {"amqp:properties-filter": symbols({"no-such-field": 1})},
     {"rabbitmq:stream-offset-spec": "sometime"}], ids=["sql", "properties", "offset"])
-def test_an_invalid_filter_is_never_reported_as_in_force(wire_session, new_queue, wanted):
+def test_invalid_filter_is_never_reported_as_applied(wire_session, new_queue, wanted):
     receiver = wire_session.receiver(new_queue(queue_type="stream").address, filter=filter_set(wanted))
     if receiver.attached.source:
         assert not receiver.attached.source.filter

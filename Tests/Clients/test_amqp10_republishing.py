@@ -1,4 +1,6 @@
-"""Messages that an AMQP 1.0 consumer publishes again, whole or as the bare message, with each directive."""
+"""Messages with delay, deduplication or other directives that an AMQP 1.0 consumer republishes, with or without their
+annotations.
+"""
 import time
 
 import pytest
@@ -37,7 +39,7 @@ def test_a_republished_message_is_never_dropped(proton_connect, new_queue, secti
             assert message.properties.pop("x-publishing-id", -1) < 0
             assert message.properties == {
                 key: value for key, value in published.properties.items() if key != "x-publishing-id"}
-    # The publisher's own repetitions are still recognized.
+    # Duplicates from the original publisher are still detected.
     client.publish(queue.address, *(message_with(directives, section) for directives in numbered))
     assert receiver.drain() == []
 
@@ -50,7 +52,7 @@ def test_a_message_is_delayed_again_only_on_request(proton_connect, new_queue, n
     receiver, message = client.receiver(queue.address), message_with({"x-other": 1}, section)
     for attempt in range(2):
         start = now()
-        # An application property is known to be new only by its value.
+        # The broker recognizes a new delay in an application property only by its changed value.
         delay = DELAY + attempt if section == "properties" else DELAY
         getattr(message, section)[symbol(name) if section == "annotations" else name] = (
             timestamp(start + delay) if name.endswith("time") else delay)

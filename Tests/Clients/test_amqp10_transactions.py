@@ -35,7 +35,7 @@ class Coordinator:
         assert self.request("discharge", txn_id=txn_id, fail=True).kind == "accepted"
 
 
-def within(txn_id, outcome=None):
+def in_transaction(txn_id, outcome=None):
     return composite("transactional_state", txn_id=txn_id, outcome=outcome)
 
 
@@ -60,9 +60,9 @@ def test_messages_appear_only_when_their_transaction_commits(wire_session, coord
     relay, receiver = wire_session.sender(None), wire_session.receiver(one.address)
     txn_id = coordinator.declare()
     for queue, body in (one, b"1"), (two, b"2"), (one, b"3"):
-        state = relay.outcome(data(body, address=queue.address), state=within(txn_id))
+        state = relay.outcome(data(body, address=queue.address), state=in_transaction(txn_id))
         assert (state.kind, state.txn_id, state.outcome.kind) == ("transactional_state", txn_id, "accepted")
-    relay.send(data(b"presettled", address=one.address), state=within(txn_id), settled=True)
+    relay.send(data(b"presettled", address=one.address), state=in_transaction(txn_id), settled=True)
     relay.publish(data(b"outside", address=one.address))
     assert bodies(receiver.drain()) == [b"outside"]
     coordinator.commit(txn_id)
@@ -77,47 +77,48 @@ def test_a_rollback_discards_messages_and_leaves_deliveries_with_the_client(wire
     for finish, body in (coordinator.roll_back, b"first attempt"), (coordinator.commit, b"second attempt"):
         source.await_counts(ready=0, unacknowledged=1)
         txn_id = coordinator.declare()
-        sender.send(body, state=within(txn_id))
-        wire_session.settle(delivery.delivery_id, state=within(txn_id, ACCEPTED), settled=False)
+        sender.send(body, state=in_transaction(txn_id))
+        wire_session.settle(delivery.delivery_id, state=in_transaction(txn_id, ACCEPTED), settled=False)
         finish(txn_id)
     source.await_counts(ready=0)
     assert bodies(wire_session.receiver(target.address).drain()) == [b"second attempt"]
 
 
-def test_a_rollback_returns_a_delivery_that_the_client_has_settled(wire_session, coordinator, new_queue):
+def test_rollback_requeues_a_delivery_that_the_client_has_settled(wire_session, coordinator, new_queue):
     queue = new_queue()
     wire_session.sender(queue.address).publish(b"request")
     receiver, txn_id = wire_session.receiver(queue.address, credit=2), coordinator.declare()
-    wire_session.settle(receiver.receive().delivery_id, state=within(txn_id, ACCEPTED))
+    wire_session.settle(receiver.receive().delivery_id, state=in_transaction(txn_id, ACCEPTED))
     coordinator.roll_back(txn_id)
     assert receiver.receive().body == b"request"
 
 
-def test_a_rollback_returns_a_delivery_that_was_settled_after_its_outcome(wire_session, coordinator, new_queue):
-    queue = new_queue()
-    wire_session.sender(queue.address).publish(b"request")
-    receiver, txn_id = wire_session.receiver(queue.address, credit=2), coordinator.declare()
-    delivery_id = receiver.receive().delivery_id
-    wire_session.settle(delivery_id, state=within(txn_id, ACCEPTED), settled=False)
-    wire_session.settle(delivery_id, state=within(txn_id))
-    coordinator.roll_back(txn_id)
-    assert receiver.receive().body == b"request"
-
-
-def test_a_late_settlement_of_a_rolled_back_transaction_removes_nothing(wire_session, coordinator, new_queue):
+def test_rollback_requeues_a_delivery_that_was_settled_after_its_outcome(wire_session, coordinator, new_queue):
     queue = new_queue()
     wire_session.sender(queue.address).publish(b"request")
     receiver, txn_id = wire_session.receiver(queue.address, credit=2), coordinator.declare()
     delivery_id = receiver.receive().delivery_id
-    wire_session.settle(delivery_id, state=within(txn_id, ACCEPTED), settled=False)
+    wire_session.settle(delivery_id, state=in_transaction(txn_id, ACCEPTED), settled=False)
+    wire_session.settle(delivery_id, state=in_transaction(txn_id))
     coordinator.roll_back(txn_id)
-    wire_session.settle(delivery_id, state=within(txn_id, ACCEPTED))
     assert receiver.receive().body == b"request"
 
 
-def test_a_channel_can_be_reused_right_behind_a_commit(wire_session, coordinator, new_queue):
+def test_late_settlement_for_a_rolled_back_transaction_does_not_remove_the_message(
+        wire_session, coordinator, new_queue):
+    queue = new_queue()
+    wire_session.sender(queue.address).publish(b"request")
+    receiver, txn_id = wire_session.receiver(queue.address, credit=2), coordinator.declare()
+    delivery_id = receiver.receive().delivery_id
+    wire_session.settle(delivery_id, state=in_transaction(txn_id, ACCEPTED), settled=False)
+    coordinator.roll_back(txn_id)
+    wire_session.settle(delivery_id, state=in_transaction(txn_id, ACCEPTED))
+    assert receiver.receive().body == b"request"
+
+
+def test_channel_can_be_reused_immediately_after_a_commit(wire_session, coordinator, new_queue):
     queue, txn_id, session = new_queue(), coordinator.declare(), coordinator.session
-    wire_session.sender(queue.address).outcome(b"committed", state=within(txn_id))
+    wire_session.sender(queue.address).outcome(b"committed", state=in_transaction(txn_id))
     transfer = composite(
         "transfer", handle=coordinator.link.handle, delivery_id=session.next_delivery_id, delivery_tag=b"last")
     discharge = Described(ulong(0x77), composite("discharge", txn_id=txn_id))
@@ -129,7 +130,8 @@ def test_a_channel_can_be_reused_right_behind_a_commit(wire_session, coordinator
     queue.await_counts(ready=1)
 
 
-def test_a_commit_during_a_large_message_leaks_no_reservation(wire_session, coordinator, proton_connect, new_queue):
+def test_commit_during_a_large_message_does_not_leak_a_memory_reservation(
+        wire_session, coordinator, proton_connect, new_queue):
     address, large = new_queue().address, data(b"x" * 300_000).encode()
     inside, outside = wire_session.sender(address), wire_session.sender(address)
 
@@ -142,7 +144,7 @@ def test_a_commit_during_a_large_message_leaks_no_reservation(wire_session, coor
     # This many leaked reservations would hold up every large message.
     for _ in range(40):
         txn_id = coordinator.declare()
-        send_all_but_the_end(inside, state=within(txn_id))
+        send_all_but_the_end(inside, state=in_transaction(txn_id))
         inside.transfer(large[290_000:])
         delivery_id = send_all_but_the_end(outside)
         coordinator.commit(txn_id)
@@ -156,16 +158,16 @@ def test_a_rejection_takes_effect_at_the_commit(wire_session, coordinator, new_q
     dead = new_queue()
     queue = new_queue(dead_letter_exchange="", dead_letter_routing_key=dead.name)
     wire_session.sender(queue.address).publish(b"bad")
-    letters, txn_id = wire_session.receiver(dead.address, credit=1), coordinator.declare()
+    dead_letters, txn_id = wire_session.receiver(dead.address, credit=1), coordinator.declare()
     wire_session.settle(
-        wire_session.receiver(queue.address, credit=1).receive().delivery_id, state=within(txn_id, REJECTED))
-    assert letters.is_silent()
+        wire_session.receiver(queue.address, credit=1).receive().delivery_id, state=in_transaction(txn_id, REJECTED))
+    assert dead_letters.is_silent()
     coordinator.commit(txn_id)
-    assert letters.receive().body == b"bad"
+    assert dead_letters.receive().body == b"bad"
 
 
 def test_a_transaction_may_hold_more_messages_than_a_link_has_credit(proton_connect, new_queue):
-    client, queue, events = proton_connect(), new_queue(), Events()
+    client, queue, events = proton_connect(), new_queue(), BlockingTransactions()
     sender, transaction = client.sender(queue.address), events.declare(client)
     deliveries = [transaction.send(sender.link, data(b"x")) for _ in range(4500)]
     client.wait(lambda: deliveries[-1].remote_state)
@@ -177,7 +179,7 @@ def test_open_transactions_are_independent(wire_session, coordinator, new_queue)
     queue = new_queue()
     sender, ids = wire_session.sender(queue.address), [coordinator.declare() for _ in range(3)]
     for number, txn_id in enumerate(ids):
-        sender.send(b"%d" % number, state=within(txn_id))
+        sender.send(b"%d" % number, state=in_transaction(txn_id))
     coordinator.commit(ids[2])
     coordinator.roll_back(ids[1])
     coordinator.commit(ids[0])
@@ -188,7 +190,7 @@ def test_a_commit_is_rolled_back_if_an_exchange_is_gone(wire_session, coordinato
     api, queue, txn_id = management(), new_queue(), coordinator.declare()
     assert api.put(f"exchanges/%2F/{name}", {"type": "fanout"}) == 201
     for address in queue.address, f"/exchanges/{name}":
-        wire_session.sender(address).outcome(b"lost", state=within(txn_id))
+        wire_session.sender(address).outcome(b"lost", state=in_transaction(txn_id))
     assert api.delete(f"exchanges/%2F/{name}") == 204
     assert coordinator.request("discharge", txn_id=txn_id).error.condition == "amqp:transaction:rollback"
     assert wire_session.receiver(queue.address).drain() == []
@@ -200,7 +202,7 @@ def test_an_unknown_transaction_is_refused(wire_session, coordinator, new_queue)
     for txn_id in b"unknown", finished:
         outcome = coordinator.request("discharge", txn_id=txn_id)
         assert outcome.error.condition == "amqp:transaction:unknown-id"
-        outcome = wire_session.sender(queue.address).outcome(b"lost", state=within(txn_id))
+        outcome = wire_session.sender(queue.address).outcome(b"lost", state=in_transaction(txn_id))
         assert getattr(outcome, "outcome", outcome).error.condition == "amqp:transaction:unknown-id"
     assert coordinator.declare() != finished
     assert wire_session.receiver(queue.address).drain() == []
@@ -211,7 +213,7 @@ def test_a_commit_that_a_queue_refuses_is_rejected(wire_session, coordinator, ne
     sender = wire_session.sender(queue.address)
     sender.publish(b"fills the queue")
     txn_id = coordinator.declare()
-    sender.send(b"refused", state=within(txn_id))
+    sender.send(b"refused", state=in_transaction(txn_id))
     assert coordinator.request("discharge", txn_id=txn_id).error.condition == "amqp:precondition-failed"
     assert bodies(wire_session.receiver(queue.address).drain()) == [b"fills the queue"]
 
@@ -223,8 +225,8 @@ def test_losing_the_coordinator_rolls_a_transaction_back(wire_session, coordinat
     sender.publish(b"request")
     txn_id = coordinator.declare()
     wire_session.settle(
-        wire_session.receiver(queue.address, credit=1).receive().delivery_id, state=within(txn_id, ACCEPTED))
-    sender.outcome(b"reply", state=within(txn_id))
+        wire_session.receiver(queue.address, credit=1).receive().delivery_id, state=in_transaction(txn_id, ACCEPTED))
+    sender.outcome(b"reply", state=in_transaction(txn_id))
     if end == "detach":
         coordinator.link.detach()
         successor = Coordinator(wire_session)
@@ -236,12 +238,12 @@ def test_losing_the_coordinator_rolls_a_transaction_back(wire_session, coordinat
 
 
 @pytest.mark.parametrize("flaw", ["malformed", "bad address", "oversized", "incomplete", "detached", "failed link"])
-def test_a_refused_result_rolls_its_transaction_back(wire_session, coordinator, new_queue, flaw):
+def test_refused_message_rolls_its_transaction_back(wire_session, coordinator, new_queue, flaw):
     source, target = new_queue(), new_queue()
     _, job = take_job(wire_session, source)
     relay, txn_id = wire_session.sender(None), coordinator.declare()
-    state, result = within(txn_id), data(b"result", address=target.address)
-    wire_session.settle(job, state=within(txn_id, ACCEPTED))
+    state, result = in_transaction(txn_id), data(b"result", address=target.address)
+    wire_session.settle(job, state=in_transaction(txn_id, ACCEPTED))
     relay.outcome(result, state=state)
     if flaw == "malformed":
         assert wire_session.disposition(relay.start(b"\xff\xff", state=state)).state.kind == "rejected"
@@ -268,23 +270,23 @@ def test_a_refused_result_rolls_its_transaction_back(wire_session, coordinator, 
 def test_an_aborted_message_does_not_fail_its_transaction(wire_session, coordinator, new_queue):
     queue, txn_id = new_queue(), coordinator.declare()
     sender = wire_session.sender(queue.address)
-    sender.start(b"\0", state=within(txn_id), more=True)
-    sender.transfer(b"", state=within(txn_id), aborted=True)
+    sender.start(b"\0", state=in_transaction(txn_id), more=True)
+    sender.transfer(b"", state=in_transaction(txn_id), aborted=True)
     whole = data(b"whole").encode()
-    sender.start(whole[:5], state=within(txn_id), more=True)
-    sender.transfer(whole[5:], state=within(txn_id))
+    sender.start(whole[:5], state=in_transaction(txn_id), more=True)
+    sender.transfer(whole[5:], state=in_transaction(txn_id))
     coordinator.commit(txn_id)
     assert bodies(wire_session.receiver(queue.address).drain()) == [b"whole"]
 
 
 @pytest.mark.parametrize("loss", ["timeout after accepting", "timeout before accepting", "detach", "release"])
-def test_a_job_that_was_requeued_rolls_its_transaction_back(wire_session, coordinator, new_queue, loss):
+def test_commit_is_rolled_back_if_an_accepted_delivery_was_requeued(wire_session, coordinator, new_queue, loss):
     source, target = new_queue(), new_queue()
     timeout = {symbol("rabbitmq:consumer-timeout"): ulong(500)} if loss.startswith("timeout") else None
     sender, txn_id = wire_session.sender(target.address), coordinator.declare()
     receiver, job = take_job(wire_session, source, properties=timeout)
     if loss in ("timeout after accepting", "release"):
-        wire_session.settle(job, state=within(txn_id, ACCEPTED), settled=False)
+        wire_session.settle(job, state=in_transaction(txn_id, ACCEPTED), settled=False)
     if timeout:
         assert receiver.failure() == "amqp:link:detach-forced"
     elif loss == "detach":
@@ -292,29 +294,29 @@ def test_a_job_that_was_requeued_rolls_its_transaction_back(wire_session, coordi
     else:
         wire_session.settle(job, state=RELEASED)
     if loss in ("timeout before accepting", "detach"):
-        wire_session.settle(job, state=within(txn_id, ACCEPTED))
-    sender.outcome(b"result", state=within(txn_id))
+        wire_session.settle(job, state=in_transaction(txn_id, ACCEPTED))
+    sender.outcome(b"result", state=in_transaction(txn_id))
     assert coordinator.refusal(txn_id) == ROLLBACK
     source.await_counts(ready=1)
     assert wire_session.receiver(target.address).drain() == []
 
 
-def test_a_job_stays_in_its_transaction_when_its_link_is_detached(wire_session, coordinator, new_queue):
+def test_accepted_delivery_stays_in_its_transaction_after_its_link_detaches(wire_session, coordinator, new_queue):
     source, txn_id = new_queue(), coordinator.declare()
     receiver, job = take_job(wire_session, source)
-    wire_session.settle(job, state=within(txn_id, ACCEPTED))
+    wire_session.settle(job, state=in_transaction(txn_id, ACCEPTED))
     receiver.detach()
     coordinator.commit(txn_id)
     source.await_counts(ready=0)
 
 
-def test_a_job_is_not_moved_to_a_deleted_queue(wire_session, coordinator, new_queue):
+def test_commit_is_rolled_back_if_the_target_queue_was_deleted(wire_session, coordinator, new_queue):
     source, target = new_queue(), new_queue()
     _, job = take_job(wire_session, source)
     sender, txn_id = wire_session.sender(target.address), coordinator.declare()
     target.delete()
-    sender.send(b"result", state=within(txn_id))
-    wire_session.settle(job, state=within(txn_id, ACCEPTED))
+    sender.send(b"result", state=in_transaction(txn_id))
+    wire_session.settle(job, state=in_transaction(txn_id, ACCEPTED))
     assert coordinator.refusal(txn_id) == ROLLBACK
     source.await_counts(ready=1)
 
@@ -326,8 +328,8 @@ def test_a_transaction_spans_sessions(wire_session, coordinator, new_queue, is_f
     sender, txn_id = wire_session.wire.begin().sender(target.address), coordinator.declare()
     if is_full:
         sender.publish(b"fills the queue")
-    wire_session.settle(job, state=within(txn_id, ACCEPTED))
-    sender.send(b"result", state=within(txn_id))
+    wire_session.settle(job, state=in_transaction(txn_id, ACCEPTED))
+    sender.send(b"result", state=in_transaction(txn_id))
     if is_full:
         assert coordinator.refusal(txn_id) == "amqp:precondition-failed"
     else:
@@ -336,14 +338,14 @@ def test_a_transaction_spans_sessions(wire_session, coordinator, new_queue, is_f
     assert bodies(wire_session.receiver(target.address).drain()) == [b"fills the queue" if is_full else b"result"]
 
 
-def test_a_commit_waits_for_frames_that_another_session_has_kept_back(wire_session, new_queue):
+def test_commit_waits_for_frames_that_another_session_has_buffered(wire_session, new_queue):
     queue, busy = new_queue(), Coordinator(wire_session)
     sender, other = wire_session.sender(queue.address), Coordinator(wire_session.wire.begin())
     first, second = busy.declare(), other.declare()
     commits = []
     with wire_session.wire.one_write():
         for coordinator, txn_id in (busy, first), (other, second):
-            sender.send(txn_id, state=within(txn_id))
+            sender.send(txn_id, state=in_transaction(txn_id))
             discharge = encode(Described(ulong(0x77), composite("discharge", txn_id=txn_id)))
             commits.append((coordinator.session, coordinator.link.start(discharge)))
     assert [session.disposition(commit).state.kind for session, commit in commits] == ["accepted"] * 2
@@ -356,8 +358,8 @@ def test_the_end_of_a_session_rolls_its_transactions_back(wire_session, new_queu
     _, job = take_job(wire_session, source)
     sender, coordinator = wire_session.wire.begin().sender(target.address), Coordinator(wire_session.wire.begin())
     txn_id = coordinator.declare()
-    wire_session.settle(job, state=within(txn_id, ACCEPTED))
-    sender.outcome(b"result", state=within(txn_id))
+    wire_session.settle(job, state=in_transaction(txn_id, ACCEPTED))
+    sender.outcome(b"result", state=in_transaction(txn_id))
     session = (sender if ended == "sender" else coordinator).session
     session.send("end")
     session.expect("end", error=None)
@@ -368,13 +370,14 @@ def test_the_end_of_a_session_rolls_its_transactions_back(wire_session, new_queu
 
 
 @pytest.mark.parametrize("detaches", [False, True])
-def test_a_commit_is_rejected_if_its_consumer_is_replaced_meanwhile(wire_session, coordinator, new_queue, detaches):
+def test_commit_is_rejected_if_its_consumer_is_replaced_during_the_commit(
+        wire_session, coordinator, new_queue, detaches):
     source, target, txn_id = new_queue(), new_queue(), coordinator.declare()
     # A consumer with the identity of a shovel replaces an earlier one with the same identity.
     identity, successor = {symbol("warren:link"): 7}, wire_session.wire.begin()
     receiver, job = take_job(wire_session, source, properties=identity)
-    wire_session.settle(job, state=within(txn_id, ACCEPTED))
-    wire_session.wire.begin().sender(target.address).outcome(b"result", state=within(txn_id))
+    wire_session.settle(job, state=in_transaction(txn_id, ACCEPTED))
+    wire_session.wire.begin().sender(target.address).outcome(b"result", state=in_transaction(txn_id))
     with wire_session.wire.one_write():
         commit = coordinator.link.start(encode(Described(ulong(0x77), composite("discharge", txn_id=txn_id))))
         successor.send(
@@ -388,11 +391,11 @@ def test_a_commit_is_rejected_if_its_consumer_is_replaced_meanwhile(wire_session
     target.await_counts(ready=1)
 
 
-def test_a_commit_settles_only_what_the_client_has_left_unsettled(wire_session, coordinator, new_queue):
+def test_commit_settles_only_deliveries_that_the_client_left_unsettled(wire_session, coordinator, new_queue):
     queue, txn_id = new_queue(), coordinator.declare()
     wire_session.sender(queue.address).publish(b"0", b"1", b"2")
     wire_session.receiver(queue.address).drain()
-    wire_session.settle(0, 2, state=within(txn_id, ACCEPTED), settled=False)
+    wire_session.settle(0, 2, state=in_transaction(txn_id, ACCEPTED), settled=False)
     wire_session.settle(1, state=None)
     coordinator.commit(txn_id)
     answers = [wire_session.expect("disposition", role=False) for _ in range(2)]
@@ -400,7 +403,7 @@ def test_a_commit_settles_only_what_the_client_has_left_unsettled(wire_session, 
     queue.await_counts(ready=0)
 
 
-class Events(TransactionHandler):
+class BlockingTransactions(TransactionHandler):
     """Makes Proton's transactions blocking."""
 
     def __init__(self):
@@ -427,7 +430,7 @@ class Events(TransactionHandler):
 
 
 def test_proton_moves_a_message_between_queues_in_a_transaction(proton_connect, new_queue):
-    client, source, target, events = proton_connect(2), new_queue(), new_queue(), Events()
+    client, source, target, events = proton_connect(2), new_queue(), new_queue(), BlockingTransactions()
     client.publish(source.address, b"request")
     sender, receiver = client.sender(target.address), client.receiver(source.address)
     for finish in "abort", "commit":

@@ -15,11 +15,11 @@ from slapd import PEOPLE, Slapd, dn, password
 from waiting import wait_for
 
 ADAPTERS = [each for each in PROTOCOLS if not each.subprotocol]
-# The manual's times, in seconds.
-ANSWER_LIFETIME, REVOCATION_TIME, CACHE_TIME = 60, 70, 15
+# The durations that the manual documents, in seconds.
+PERMISSION_LIFETIME, REVOCATION_TIME, CACHE_TIME = 60, 70, 15
 
 
-class Site:
+class MultiProtocolNode:
     """A node with a listener and a queue for each protocol."""
 
     def __init__(self, stack, directory, *settings):
@@ -62,10 +62,10 @@ def service(stack):
 
 @pytest.fixture
 def site(stack, tmp_path, service):
-    return Site(stack, tmp_path, *CHAIN, *service.settings, "mqtt.disconnect_on_unauthorized=false")
+    return MultiProtocolNode(stack, tmp_path, *CHAIN, *service.settings, "mqtt.disconnect_on_unauthorized=false")
 
 
-def test_a_first_publish_waits_for_a_backend_that_comes_back(site, service):
+def test_first_publish_waits_until_the_backend_recovers(site, service):
     clients = {protocol: site.connect(protocol, **ALICE) for protocol in ADAPTERS}
     service.fault = (503, "")
     with concurrent.futures.ThreadPoolExecutor(len(clients)) as pool:
@@ -77,7 +77,7 @@ def test_a_first_publish_waits_for_a_backend_that_comes_back(site, service):
         site.assert_stored(protocol, [b"1", b"2"])
 
 
-def test_a_long_outage_is_a_temporary_error_and_acknowledges_nothing(site, service):
+def test_long_outage_causes_a_temporary_error_and_no_publish_is_acknowledged(site, service):
     clients = {protocol: site.connect(protocol, **ALICE) for protocol in ADAPTERS}
     old, subscriber = site.mqtt().connect("old", version=V311, **ALICE), site.mqtt().connect(**ALICE)
     service.fault = (503, "")
@@ -93,7 +93,7 @@ def test_a_long_outage_is_a_temporary_error_and_acknowledges_nothing(site, servi
             outcome.result()
 
 
-def test_a_failure_during_a_login_is_a_temporary_error(site, service):
+def test_backend_failure_during_a_login_causes_a_temporary_error(site, service):
     service.fault = (503, "")
     for protocol in ADAPTERS:
         reason = protocol.reason("(?i)internal.error.*login backend is unavailable", "code 15", "code 0x88")
@@ -118,14 +118,14 @@ def test_the_http_api_answers_503_if_a_permission_cannot_be_checked(site, servic
 
 
 @pytest.mark.long
-def test_a_long_outage_closes_an_mqtt_publisher_that_gets_no_acknowledgements(stack, tmp_path, service):
-    client = Site(stack, tmp_path, *CHAIN, *service.settings).mqtt().connect(**ALICE)
+def test_long_outage_disconnects_an_mqtt_publisher_at_qos_0(stack, tmp_path, service):
+    client = MultiProtocolNode(stack, tmp_path, *CHAIN, *service.settings).mqtt().connect(**ALICE)
     service.fault = (503, "")
     client.send("mqtt", qos=0)
     assert client.ending() == 0x80
 
 
-def test_the_statuses_401_and_403_are_denials(site, service):
+def test_backend_statuses_401_and_403_deny_access(site, service):
     client = site.mqtt().connect(**ALICE)
     assert client.publish("mqtt") == 0
     for status in (401, 403):
@@ -133,7 +133,7 @@ def test_the_statuses_401_and_403_are_denials(site, service):
         assert client.publish(f"topic/{status}") == 0x87
 
 
-def test_the_backend_decides_on_the_backlog_of_another_user(site, service):
+def test_backend_filters_the_backlog_of_a_session_taken_over_from_another_user(site, service):
     session = {"clean": False, "session_expiry": 600}
     owner = site.mqtt().connect("one", **session).subscribe("#")
     for topic in ("first", "secret", "last"):
@@ -146,7 +146,7 @@ def test_the_backend_decides_on_the_backlog_of_another_user(site, service):
 
 
 class FailingService:
-    """Each backend below has settings and a login, and can go down and revoke the permission to publish."""
+    """A login backend that answers 503 when it is down. The classes below offer the same four methods and settings."""
 
     chain, revocation_time = CHAIN, REVOCATION_TIME
 
@@ -178,7 +178,7 @@ class CachedService(FailingService):
     revocation_time = REVOCATION_TIME + CACHE_TIME
 
 
-class Directory:
+class LDAPDirectory:
     revocation_time = REVOCATION_TIME
 
     def __init__(self, stack, directory):
@@ -205,7 +205,7 @@ class TokenProvider:
 
     def __init__(self, stack, directory):
         self.provider = stack.enter_context(Provider(directory))
-        self.provider.lifetime = 2 * ANSWER_LIFETIME
+        self.provider.lifetime = 2 * PERMISSION_LIFETIME
         self.settings = [f"{key}={value}" for key, value in self.provider.settings().items()]
 
     def login(self):
@@ -244,24 +244,24 @@ def publish_through_an_outage_and_a_revocation(backend, site):
     for each in publishers:
         each.publish_one()
         each.start()
-    time.sleep(max(0, began + ANSWER_LIFETIME - 1 - time.monotonic()))
+    time.sleep(max(0, began + PERMISSION_LIFETIME - 1 - time.monotonic()))
     backend.set_down(True)
     time.sleep(10)
 
-    def assert_all_go_on():
+    def assert_all_keep_publishing():
         counts = {each: len(each.confirmed) for each in publishers}
         wait_for(lambda: all(each.end or len(each.confirmed) > count + 1 for each, count in counts.items()))
         assert not {each.protocol.name: each.end for each in publishers if each.end}
 
-    assert_all_go_on()
+    assert_all_keep_publishing()
     # A token carries its permissions, so no check needs its provider.
     if not isinstance(backend, TokenProvider):
         site.await_failed_checks()
-        assert_all_go_on()
+        assert_all_keep_publishing()
     backend.set_down(False)
-    # The answers are renewed within this time, and a revocation just after that takes longest.
+    # The cached permissions are renewed within this time. A revocation just after the renewal takes longest to apply.
     time.sleep(11)
-    assert_all_go_on()
+    assert_all_keep_publishing()
     backend.revoke()
     wait_for(lambda: all(each.end for each in publishers), backend.revocation_time)
     for each in publishers:
@@ -270,14 +270,14 @@ def publish_through_an_outage_and_a_revocation(backend, site):
 
 
 @pytest.mark.long
-def test_publishers_outlast_an_outage_but_not_a_revocation(stack, tmp_path):
-    """The backends run side by side, because each takes minutes."""
+def test_publishers_survive_a_backend_outage_but_stop_after_a_revocation(stack, tmp_path):
+    """The backends are tested concurrently, because each takes minutes."""
     trials = {}
-    for kind in (FailingService, HangingService, CachedService, Directory, TokenProvider):
+    for kind in (FailingService, HangingService, CachedService, LDAPDirectory, TokenProvider):
         directory = tmp_path / kind.__name__
         directory.mkdir()
         backend = kind(stack, directory)
-        trials[kind.__name__] = backend, Site(stack, directory, *backend.settings)
+        trials[kind.__name__] = backend, MultiProtocolNode(stack, directory, *backend.settings)
     with concurrent.futures.ThreadPoolExecutor(len(trials)) as pool:
         runs = {name: pool.submit(publish_through_an_outage_and_a_revocation, *each) for name, each in trials.items()}
     failures = [f"{name}: {run.exception()!r}" for name, run in runs.items() if run.exception()]

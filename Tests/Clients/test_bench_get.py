@@ -20,6 +20,6 @@ def test_a_backlog_is_drained_from_every_queue(tmp_path):
 
 
 @pytest.mark.parametrize("options", ["", "--backlog 1 --amqp10", "--backlog 1 --queue-type stream"])
-def test_other_loads_are_refused(options):
+def test_get_with_incompatible_options_is_refused(options):
     done = bench(*options.split())
     assert done.returncode == 64 and "--get requires" in done.stderr, done.stderr

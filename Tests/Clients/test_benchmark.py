@@ -11,7 +11,7 @@ from machine import needs_root
 from single import BINARY, ROOT
 
 
-def run_of(case, broker, seconds=3, **members):
+def make_run(case, broker, seconds=3, **members):
     return Run(case, broker, f"{broker} 1.0", "2 cores", {"seconds": seconds}, **members)
 
 
@@ -20,12 +20,12 @@ def results(tmp_path):
     results = Results(tmp_path / "results.json")
     for broker, rate, latency in [("warren", 30_049, 4), ("warren", 10_000, 4), ("warren", 99_960, 4),
                                   ("rabbitmq", 3_000, 2), ("nats", 160_000, 3.99)]:
-        results.add(run_of("distant-window-100", broker, figures={"confirmed_per_s": rate, "median_ms": latency}))
-    results.add(run_of("distant-window-100", "rabbitmq", failure="<!-- end -->"))
+        results.add(make_run("distant-window-100", broker, figures={"confirmed_per_s": rate, "median_ms": latency}))
+    results.add(make_run("distant-window-100", "rabbitmq", failure="<!-- end -->"))
     return Results(results.path)
 
 
-def test_a_name_means_one_thing():
+def test_case_and_section_names_are_unique():
     assert all(CASES[row.case.name] == row.case for section in SECTIONS.values() for row in section.rows)
     assert not CASES.keys() & SECTIONS.keys()
 
@@ -39,18 +39,18 @@ def test_sections_share_cases_and_cases_share_clusters():
     assert setups == sorted(setups) and len(setups) == len(CASES)
 
 
-def test_brokers_alternate_and_resume():
+def test_brokers_take_turns_and_skip_completed_runs():
     assert "".join(turns({"a": 0, "b": 0, "c": 0}, 3)) == "abcbcacab"
     assert "".join(turns({"a": 1, "b": 2, "c": 5}, 3)) == "aab"
 
 
 @pytest.mark.parametrize(("seconds", "resume", "kept"), [(3, True, 2), (4, True, 0), (3, False, 0)])
-def test_only_equal_runs_are_resumed_and_failures_stay(results, seconds, resume, kept):
-    assert results.begin(run_of("distant-window-100", "rabbitmq", seconds), resume) == kept
+def test_resume_keeps_only_runs_with_equal_options_including_failed_runs(results, seconds, resume, kept):
+    assert results.begin(make_run("distant-window-100", "rabbitmq", seconds), resume) == kept
     assert len(results.runs) == 4 + kept
 
 
-def test_a_table_shows_the_spread_failures_and_who_is_ahead(results):
+def test_table_shows_ranges_failures_and_the_best_result(results):
     assert tables.table(SECTIONS["network"], results).splitlines() == [
         "| Median (range) | Warren | RabbitMQ | NATS, not syncing | Lead over RabbitMQ |",
         "| --- | --- | --- | --- | --- |",
@@ -64,25 +64,25 @@ def test_a_table_shows_the_spread_failures_and_who_is_ahead(results):
 
 
 def test_overlapping_ranges_are_a_tie_unless_the_medians_are_far_apart(results):
-    results.add(run_of("distant-window-100", "rabbitmq", figures={"confirmed_per_s": 87_654, "median_ms": 2.02}))
+    results.add(make_run("distant-window-100", "rabbitmq", figures={"confirmed_per_s": 87_654, "median_ms": 2.02}))
     rate, latency = tables.table(SECTIONS["network"], results).splitlines()[2:4]
     assert rate.endswith("| 45,000 (3,000–88,000), 1 of 3 failed | **160,000** | tie |")
     assert "**2.01 (2–2.02)" in latency
-    results.add(run_of("distant-window-100", "rabbitmq", figures={"confirmed_per_s": 3_000, "median_ms": 2}))
+    results.add(make_run("distant-window-100", "rabbitmq", figures={"confirmed_per_s": 3_000, "median_ms": 2}))
     assert tables.table(SECTIONS["network"], results).splitlines()[2].endswith("| 10× |")
 
 
-def test_a_run_may_lack_a_figure(results):
-    results.add(run_of("distant-window-100", "warren", figures={"confirmed_per_s": 20_000}))
+def test_table_counts_runs_that_lack_a_metric(results):
+    results.add(make_run("distant-window-100", "warren", figures={"confirmed_per_s": 20_000}))
     assert "| 4, 1 of 4 not measured |" in tables.table(SECTIONS["network"], results)
 
 
-def test_a_caption_has_only_the_conditions_that_its_page_lacks(results):
+def test_caption_omits_conditions_that_the_page_already_states(results):
     page = tables.rewrite("warren 1.0, nats 1.0. 2 cores.\n<!-- benchmark: network -->\n<!-- end -->", results)
     assert "\nRuns: 1 or 2 or 3, with `--seconds 3`. rabbitmq 1.0.\n" in page
 
 
-def test_warren_stays_behind_where_it_was_not_measured_again(results):
+def test_rewrite_keeps_rows_where_warren_trails_if_they_were_not_remeasured(results):
     row = "| Shovels | One shovel, messages/s | 1 | RabbitMQ: 2 |"
     assert row in tables.rewrite(f"<!-- benchmark: behind -->\n{row}\n<!-- end -->", results)
 
@@ -95,8 +95,8 @@ def test_only_measured_tables_are_rewritten(results):
 
 
 @pytest.mark.parametrize("build", ["demo", "debug"])
-def test_figures_of_a_slow_build_are_named_and_not_published(results, build):
-    results.add(run_of("distant-window-100", "warren", figures={"confirmed_per_s": 1, "median_ms": 4}, build=build))
+def test_results_of_a_slow_build_are_labelled_and_not_published(results, build):
+    results.add(make_run("distant-window-100", "warren", figures={"confirmed_per_s": 1, "median_ms": 4}, build=build))
     assert f"warren 1.0 ({build} build), rabbitmq 1.0" in tables.table(SECTIONS["network"], results)
     with pytest.raises(RunFailed, match=f"runs of a {build} build"):
         tables.rewrite("<!-- benchmark: network -->\n<!-- end -->\n", results)
@@ -107,7 +107,7 @@ def test_every_section_is_published():
     assert {match[2] for match in tables.MARKED.finditer(pages)} == {*SECTIONS, "behind"}
 
 
-def test_a_partition_finds_every_connection_between_nodes():
+def test_partition_helper_finds_every_connection_between_nodes():
     processes = [pid_of(node) for node in NODES]
     port = 25674 + OFFSET
 
@@ -120,7 +120,7 @@ def test_a_partition_finds_every_connection_between_nodes():
 
 @pytest.mark.long
 @needs_root
-def test_a_short_run_measures_warren_beside_a_broker_that_does_not_start(tmp_path):
+def test_short_run_measures_warren_although_the_other_broker_fails_to_start(tmp_path):
     cases, file = ["distant-window-100", "sync-20", "partition-survivor"], tmp_path / "results.json"
     command = [ROOT / "Tests/benchmark", *cases, "--warren", BINARY, "--other", "/bin/true", "--brokers",
                "warren,other", "--runs", "1", "--seconds", "1", "--data", tmp_path, "--results", file]

@@ -1,4 +1,4 @@
-"""What pages may do in a browser that remembers an operator's password, and the console behind a proxy."""
+"""Cross-site requests from a browser that has cached an operator's password, and the console behind a proxy."""
 import http.server
 import shutil
 import threading
@@ -14,7 +14,7 @@ from single import Node, free_port
 
 pytestmark = pytest.mark.skipif(not shutil.which("chromium"), reason="there is no chromium")
 
-# A form as a page of another site can send it without being asked first; the answer takes the page's place.
+# A form that another site can submit without a CORS preflight. The response replaces the page.
 FORM = """
 const form = document.body.appendChild(document.createElement("form"))
 Object.assign(form, { method: "POST", enctype: "text/plain", action: arguments[0] + "/api/definitions" })
@@ -41,7 +41,7 @@ Promise.all([
 
 
 class Site:
-    """Serves an empty page, or passes on to its node what it is asked."""
+    """Serves an empty page, or proxies requests to `node` if that is set."""
 
     node = None
 
@@ -100,7 +100,7 @@ def wait(browser, condition):
 
 
 @pytest.mark.parametrize("name", ["http://broker.test", "https://broker.test", "http://localhost"])
-def test_pages_of_other_sites_change_nothing(tmp_path, browser, site, name):
+def test_cross_site_requests_are_refused_unless_the_origin_is_trusted(tmp_path, browser, site, name):
     authority = Authority(tmp_path)
     certificate, key = authority.sign("server", "/CN=broker.test")
     https = free_port()
@@ -120,7 +120,7 @@ def test_pages_of_other_sites_change_nothing(tmp_path, browser, site, name):
             browser.get(f"{foreign}:{site.port}/")
             browser.execute_async_script(FETCHES, address)
             assert users(node) == {"guest"}
-        # The same form from a page that may: it would have worked.
+        # The same form succeeds from a trusted origin, so the refusals above were caused by the origin.
         browser.get(f"http://friend.test:{site.port}/")
         browser.execute_script(FORM, address)
         wait(browser, lambda: users(node) == {"guest", "form"})
@@ -128,12 +128,12 @@ def test_pages_of_other_sites_change_nothing(tmp_path, browser, site, name):
         node.stop()
 
 
-def test_the_console_behind_a_proxy_that_gives_the_node_another_name(tmp_path, browser, site):
+def test_console_behind_a_proxy_works_only_from_a_trusted_origin(tmp_path, browser, site):
     node = Node(tmp_path, f"management.trusted_origins=http://console.test:{site.port}")
     site.node = node
 
     def declare(host, queue):
-        """Logs in and declares a queue as people do; what the page says of it."""
+        """Logs in and declares a queue through the console. Returns the form's status text."""
         browser.get(f"http://{host}:{site.port}/")
         wait(browser, lambda: browser.find_elements(By.NAME, "password"))
         browser.find_element(By.NAME, "name").send_keys("guest")
@@ -180,7 +180,7 @@ def log_in(browser, node):
 
 
 def save(browser, form, **values):
-    """Fills in some fields and sends the form; its answer."""
+    """Fills in the given fields, submits the form, and returns its status text."""
     element = browser.find_element(By.CSS_SELECTOR, f"form[aria-label='{form}']")
     answer = element.find_element(By.TAG_NAME, "output")
     browser.execute_script("arguments[0].textContent = ''", answer)
@@ -196,13 +196,13 @@ def save(browser, form, **values):
 
 
 def edit(browser, what, form, field, shown):
-    """Presses the button and waits until the form shows what there is."""
+    """Clicks the Edit button of `what` and waits until the form's field has the value `shown`."""
     browser.find_element(By.CSS_SELECTOR, f"button[aria-label='Edit {what}']").click()
     element = browser.find_element(By.CSS_SELECTOR, f"form[aria-label='{form}'] [name={field}]")
     wait(browser, lambda: (element.is_selected() if shown is True else element.get_attribute("value")) == shown)
 
 
-def test_forms_keep_what_nobody_changed(tmp_path, browser):
+def test_console_forms_preserve_unchanged_fields(tmp_path, browser):
     node = Node(tmp_path)
     try:
         node.put("users/ops", {"password": "old", "tags": ["monitoring", "policymaker", "own"]})
@@ -237,8 +237,8 @@ def test_forms_keep_what_nobody_changed(tmp_path, browser):
         node.stop()
 
 
-def test_a_failover_lasts_until_queues_are_led_again(tmp_path, browser):
-    """And not until their leaders have moved back to a node that has returned."""
+def test_failover_duration_ends_when_the_queues_have_new_leaders(tmp_path, browser):
+    """The duration excludes the later transfer of leadership back to the restarted node."""
     node = Node(tmp_path)
     try:
         browser.get(f"http://127.0.0.1:{node.http}/")

@@ -1,4 +1,4 @@
-"""The scripts that build Warren and its tests, and the way from `warren simulate` to the simulator."""
+"""The scripts that build Warren and its tests, and how `warren simulate` starts the simulator."""
 import os
 import pathlib
 import re
@@ -18,7 +18,7 @@ def checkout(tmp_path):
     return Checkout(tmp_path)
 
 
-def test_the_compilers_output_goes_to_a_log(checkout):
+def test_compiler_output_goes_to_a_log(checkout):
     done = checkout.run("Cluster/build")
     assert done.returncode == 0, done.stderr
     assert "built warren (quick build) in" in done.stderr
@@ -45,7 +45,7 @@ def test_a_failed_build_says_if_this_swift_is_untested(checkout, command):
     assert done.returncode == 1 and "the build failed" in done.stderr and "is tested with" not in done.stderr
 
 
-def test_only_one_function_calls_the_build_system():
+def test_no_script_calls_swift_build_directly():
     calls = re.compile(r"^[^#\n]*\bswift(\", \"| )(build|test|run)\b", re.MULTILINE)
     scripts = [
         path for folder in ["Cluster", "Chaos", ".ci", "Tests"] for path in (ROOT / folder).rglob("*")
@@ -60,7 +60,7 @@ def test_the_demo_keeps_a_full_build_of_the_default_build_system(checkout):
 
 
 @pytest.mark.skipif(not (ROOT / ".git").exists(), reason="the sources are not a clone")
-def test_a_clone_with_windows_line_ends_has_the_same_bytes(tmp_path):
+def test_clone_with_autocrlf_does_not_change_line_endings(tmp_path):
     def git(*arguments):
         return subprocess.check_output(["git", "-C", ROOT, *arguments], text=True)
 
@@ -68,7 +68,7 @@ def test_a_clone_with_windows_line_ends_has_the_same_bytes(tmp_path):
     files = [line.split(None, 2) for line in git("-C", tmp_path, "ls-files", "--eol").splitlines()]
     assert len(files) > 1000 and [name for stored, written, name in files if stored[2:] != written[2:]] == []
     subprocess.run([tmp_path / "Cluster/package", "--help"], check=True, capture_output=True)
-    # Nor does Git change a fixture that is committed from there.
+    # Git also keeps the line endings of a fixture that is added in that clone.
     fixture = "Tests/UnitTests/FuzzTests/Corpus/stomp/new"
     (tmp_path / fixture).write_bytes(b"SEND\r\n\r\n")
     git("-C", tmp_path, "add", fixture)
@@ -89,7 +89,7 @@ def test_only_the_first_demo_makes_a_demo_build(checkout):
     assert checkout.kinds() == ["demo", "debug", "demo", "quick", "quick"]
 
 
-def test_a_build_names_the_nodes_that_keep_the_previous_kind(checkout):
+def test_build_warns_that_running_nodes_keep_the_previous_build_kind(checkout):
     checkout.run("Cluster/demo")
     (checkout.root / ".cluster/node-1").mkdir(parents=True)
     (checkout.root / ".cluster/node-1/pid").touch()
@@ -98,7 +98,7 @@ def test_a_build_names_the_nodes_that_keep_the_previous_kind(checkout):
 
 
 def fail_the_build(checkout, *arguments):
-    """Calls Tests/run, which gets as far as its build."""
+    """Runs Tests/run with a broken build, so that it stops after the build step."""
     (checkout.root / "broken").touch()
     (checkout.root / ".build/venv/bin").mkdir(parents=True)
     checkout.add_tools({"dpkg-query": "#!/bin/sh\necho ok installed", "../.build/venv/bin/pip": "#!/bin/sh"})
@@ -119,7 +119,7 @@ def test_tests_build_only_what_they_need(checkout, arguments, build):
     assert len(checkout.builds()) == 2 and checkout.builds()[1].endswith(build)
 
 
-def test_the_core_builds_nothing_for_the_cluster_of_another_executable(checkout):
+def test_core_tests_do_not_rebuild_for_an_existing_cluster(checkout):
     (checkout.root / ".cluster/node-1").mkdir(parents=True)
     (checkout.root / ".cluster/node-1/warren.conf").touch()
     fail_the_build(checkout, "core")
@@ -215,7 +215,7 @@ exit 100
 @pytest.mark.parametrize("error, calls", [
     ("Could not get lock /var/lib/dpkg/lock-frontend. It is held by process 7", ["update"] * 2 + ["install"] * 2),
     ("Unable to locate package", ["update"])], ids=["locked", "broken"])
-def test_apt_is_awaited_only_while_another_program_has_its_lock(checkout, error, calls):
+def test_apt_is_retried_only_while_another_program_holds_its_lock(checkout, error, calls):
     tools = {"apt-get": APT.format(error=error), "dpkg-query": "#!/bin/sh\nexit 1", "sudo": '#!/bin/sh\n"$@"',
              "install-packages": "#!/bin/bash\ncd ${0%/bin/*}; source Cluster/common.sh; install_packages"}
     checkout.add_tools(tools)

@@ -1,4 +1,4 @@
-"""Changes by the management API that meet others, come late, or name what is not there."""
+"""Management API changes that are concurrent, arrive slowly, or refer to missing objects."""
 import base64
 import concurrent.futures
 import json
@@ -11,12 +11,12 @@ from conftest import Management
 from local_cluster import http_port
 
 
-def at_once(count, change):
+def run_concurrently(count, change):
     with concurrent.futures.ThreadPoolExecutor(count) as pool:
         return list(pool.map(change, range(count)))
 
 
-def test_each_change_of_a_list_sees_the_others_of_all_nodes(api, management, connect, name):
+def test_concurrent_changes_through_different_nodes_are_all_applied(api, management, connect, name):
     apis = [management(node) for node in (1, 2, 3)]
     hosts = [f"{name}-{number}" for number in range(8)]
     for host in hosts:
@@ -25,7 +25,7 @@ def test_each_change_of_a_list_sees_the_others_of_all_nodes(api, management, con
         def protect(number):
             return apis[number % 3].ask("POST", f"vhosts/{hosts[number]}/deletion/protection")[0]
 
-        assert at_once(len(hosts), protect) == [204] * len(hosts)
+        assert run_concurrently(len(hosts), protect) == [204] * len(hosts)
         api.get("vhosts?current=true")
         assert [api.get(f"vhosts/{host}")["protected_from_deletion"] for host in hosts] == [True] * len(hosts)
         queue = f"{name}-queue"
@@ -36,7 +36,7 @@ def test_each_change_of_a_list_sees_the_others_of_all_nodes(api, management, con
             path = f"queues/quorum/%2F/{queue}/replicas/add"
             return apis[number].ask("POST", path, {"node": nodes[number]})[0]
 
-        assert at_once(len(nodes), add) == [204] * len(nodes)
+        assert run_concurrently(len(nodes), add) == [204] * len(nodes)
         assert sorted(api.get(f"queues/%2F/{queue}?current=true")["members"]) == sorted(nodes)
         api.delete(f"queues/%2F/{queue}")
     finally:
@@ -45,7 +45,7 @@ def test_each_change_of_a_list_sees_the_others_of_all_nodes(api, management, con
             api.delete(f"vhosts/{host}")
 
 
-def test_rights_count_when_the_whole_request_is_there(api, name):
+def test_credentials_are_checked_again_when_the_request_body_is_complete(api, name):
     assert api.put(f"users/{name}", {"password": "old", "tags": "administrator"}) == 201
     body = json.dumps({"password": "x", "tags": "administrator"}).encode()
     login = base64.b64encode(f"{name}:old".encode()).decode()
@@ -63,7 +63,7 @@ def test_rights_count_when_the_whole_request_is_there(api, name):
 @pytest.mark.parametrize("body", [
     b'{"a":' + b"[" * 500 + b"]" * 500 + b"}", b'{"count": 1', b"[1]",
 ], ids=["deep", "cut", "list"])
-def test_a_body_that_is_not_expected(api, name, body):
+def test_malformed_request_body_gets_400(api, name, body):
     with socket.create_connection(("127.0.0.1", http_port(1)), timeout=10) as client:
         client.sendall(
             f"POST /api/queues/%2F/{name}/get HTTP/1.1\r\nHost: 127.0.0.1\r\nAuthorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\n"
@@ -72,27 +72,27 @@ def test_a_body_that_is_not_expected(api, name, body):
     assert answer.startswith(b"HTTP/1.1 400") and b"not a JSON object of the expected form" in answer
 
 
-def test_a_name_that_is_too_long_is_no_other(api, connect):
+def test_overlong_queue_name_is_not_truncated_to_an_existing_name(api, connect):
     channel = connect(1).channel()
     name = "l" * 255
     channel.queue_declare(name, durable=True)
     channel.basic_publish("", name, b"1")
-    wish = {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}
-    assert api.ask("POST", f"queues/%2F/{name}x/get", wish)[0] == 404
+    get_request = {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}
+    assert api.ask("POST", f"queues/%2F/{name}x/get", get_request)[0] == 404
     assert api.ask("POST", f"bindings/%2F/e/amq.direct/q/{name}x", {"routing_key": "k"})[0] == 404
-    Management.wait(lambda: len(api.ask("POST", f"queues/%2F/{name}/get", wish)[1]) == 1)
+    Management.wait(lambda: len(api.ask("POST", f"queues/%2F/{name}/get", get_request)[1]) == 1)
     channel.queue_delete(name)
 
 
-def test_numbers_keep_their_kind_in_definitions(api, connect, name):
+def test_definitions_preserve_integer_and_float_types(api, connect, name):
     channel = confirming(connect(1))
     channel.queue_declare(name, durable=True)
     channel.queue_bind(name, "amq.headers", arguments={"x-match": "all", "v": 2.5, "w": 3})
-    whole = {"arguments": {"x-match": "all", "v": 2.0}}
-    assert api.ask("POST", f"bindings/%2F/e/amq.headers/q/{name}", whole)[0] == 201
-    written = api.get("definitions")
+    integral_float = {"arguments": {"x-match": "all", "v": 2.0}}
+    assert api.ask("POST", f"bindings/%2F/e/amq.headers/q/{name}", integral_float)[0] == 201
+    exported = api.get("definitions")
     bindings = api.get(f"queues/%2F/{name}/bindings")
-    assert api.ask("POST", "definitions", written) == (204, None)
+    assert api.ask("POST", "definitions", exported) == (204, None)
     assert api.get(f"queues/%2F/{name}/bindings") == bindings
     properties = {"headers": {"v": 2.0}}
     message = {"routing_key": "", "payload": "x", "payload_encoding": "string", "properties": properties}
@@ -100,7 +100,7 @@ def test_numbers_keep_their_kind_in_definitions(api, connect, name):
     channel.queue_delete(name)
 
 
-def test_every_node_tells_what_a_virtual_host_holds(api, management, connect, name):
+def test_every_node_reports_the_message_count_of_a_virtual_host(api, management, connect, name):
     api.put(f"vhosts/{name}", {})
     try:
         Management.wait(lambda: management(1).ask("GET", f"permissions/{name}/guest")[0] == 200)

@@ -25,7 +25,7 @@ VALUES = {
 
 
 @pytest.fixture(scope="module")
-def custom():
+def custom_manifest():
     return render("broker", **VALUES)
 
 
@@ -34,42 +34,42 @@ def test_the_plain_manifest_is_current():
     assert (PACKAGING / "kubernetes.yaml").read_text() == rendered, "see Cluster/packaging/render-manifest --help"
 
 
-def test_the_names_and_immutable_fields_are_those_of_the_released_manifest():
+def test_names_and_immutable_fields_match_the_released_manifest():
     released, current = Manifest((ROOT / "Tests/Clients/kubernetes-0.2.0.yaml").read_text()), Manifest()
     assert released.objects.keys() <= current.objects.keys()
     assert released.set | {"template": None} == current.set | {"template": None}
 
 
-def test_only_a_change_of_the_settings_restarts_the_pods(custom):
-    assert render("broker", **VALUES | {"replicas": 3}).set["template"] == custom.set["template"]
-    assert render("broker", **VALUES | {"settings": "heartbeat = 5"}).set["template"] != custom.set["template"]
+def test_only_a_change_of_the_settings_restarts_the_pods(custom_manifest):
+    assert render("broker", **VALUES | {"replicas": 3}).set["template"] == custom_manifest.set["template"]
+    assert render("broker", **VALUES | {"settings": "heartbeat = 5"}).set["template"] != custom_manifest.set["template"]
 
 
-def test_a_release_has_its_own_names_and_owns_no_secret(custom):
-    assert all(name.startswith("broker") and kind != "Secret" for kind, name in custom.objects)
-    budget = custom.objects["PodDisruptionBudget", "broker"]["spec"]
+def test_a_release_has_its_own_names_and_owns_no_secret(custom_manifest):
+    assert all(name.startswith("broker") and kind != "Secret" for kind, name in custom_manifest.objects)
+    budget = custom_manifest.objects["PodDisruptionBudget", "broker"]["spec"]
     assert budget == {"maxUnavailable": 1, "selector": {"matchLabels": {"app": "broker"}}}
-    assert custom.pod["topologySpreadConstraints"] == [{
+    assert custom_manifest.pod["topologySpreadConstraints"] == [{
         "maxSkew": 1, "topologyKey": "topology.kubernetes.io/zone", "whenUnsatisfiable": "DoNotSchedule",
-        "labelSelector": custom.set["selector"]}]
+        "labelSelector": custom_manifest.set["selector"]}]
 
 
-def test_self_healing_is_off_unless_enabled(custom):
+def test_self_healing_is_off_unless_enabled(custom_manifest):
     assert not any("SELF_HEALING" in name for name in Manifest().variables("warren-0"))
-    variables = custom.variables("broker-0")
+    variables = custom_manifest.variables("broker-0")
     assert variables["WARREN_CLUSTER_SELF_HEALING_AFTER"] == "1800000"
     assert variables["WARREN_CLUSTER_SELF_HEALING_CONCURRENCY"] == "32"
 
 
-def test_the_job_precedes_upgrades_and_rollbacks_and_is_not_a_node(custom):
-    job = custom.objects["Job", "broker-scale-down"]
+def test_scale_down_job_runs_before_upgrades_and_rollbacks_and_is_not_selected_as_a_node(custom_manifest):
+    job = custom_manifest.objects["Job", "broker-scale-down"]
     assert job["metadata"]["annotations"]["helm.sh/hook"] == "pre-upgrade,pre-rollback"
-    assert not custom.selects(job["spec"]["template"]["metadata"]["labels"])
+    assert not custom_manifest.selects(job["spec"]["template"]["metadata"]["labels"])
 
 
-def test_the_service_monitor_has_the_jobs_that_the_alerts_need(custom):
+def test_the_service_monitor_has_the_jobs_that_the_alerts_need(custom_manifest):
     jobs = yaml.safe_load((ROOT / "Cluster/monitoring/prometheus/prometheus.yml").read_text())["scrape_configs"]
-    endpoints = custom.objects["ServiceMonitor", "broker"]["spec"]["endpoints"]
+    endpoints = custom_manifest.objects["ServiceMonitor", "broker"]["spec"]["endpoints"]
     assert [(each["relabelings"][0]["replacement"], each["path"], each.get("params")) for each in endpoints] == [
         (job["job_name"], job.get("metrics_path", "/metrics"), job.get("params")) for job in jobs]
 
@@ -77,7 +77,7 @@ def test_the_service_monitor_has_the_jobs_that_the_alerts_need(custom):
 @pytest.mark.parametrize("key, value", [
     ("replicas", 2), ("replicas", 32), ("replicaCount", 5), ("tls", {"enabled": True}), ("fullnameOverride", "a.b"),
     ("extraVolumes", [{"name": "data"}])])
-def test_the_schema_refuses(key, value):
+def test_schema_rejects_invalid_values(key, value):
     done = template(**{key: value})
     assert done.returncode != 0 and "schema" in done.stderr and key in done.stderr
 
@@ -90,43 +90,44 @@ def test_a_port_that_cannot_work_is_refused(ports, reason):
     assert done.returncode != 0 and reason in done.stderr
 
 
-def test_names_that_look_like_booleans_stay_text():
+def test_names_that_look_like_yaml_booleans_stay_strings():
     manifest = render("no", ports={"on": 99})
     assert {"name": "on", "port": 99} in manifest.objects["Service", "no"]["spec"]["ports"]
     assert {"name": "on", "containerPort": 99} in manifest.container["ports"]
 
 
-def test_the_job_looks_for_as_many_pods_as_the_schema_allows():
+def test_scale_down_job_checks_up_to_the_maximum_replicas_of_the_schema():
     maximum = json.loads((PACKAGING / "chart/values.schema.json").read_text())["properties"]["replicas"]["maximum"]
     assert render().for_job().variables("job")["MAX_REPLICAS"] == str(maximum)
 
 
-def test_a_release_name_must_suit_a_service():
+def test_release_name_must_be_a_valid_service_name():
     assert "the release name must" in template("my.broker").stderr
 
 
-def test_the_default_image_is_that_of_this_release(custom):
+def test_the_default_image_is_that_of_this_release(custom_manifest):
     version = re.search(r'release\[\d+] = "(.*)"', (ROOT / "Sources/Base/CRelease/release.c").read_text())[1]
     assert Manifest().container["image"] == f"warren:{version}", "change appVersion in Chart.yaml"
-    assert custom.container["image"] == "warren:latest"
+    assert custom_manifest.container["image"] == "warren:latest"
 
 
-def test_the_nodes_take_further_variables_and_volumes(custom):
-    assert custom.container["env"][-1:] == VALUES["extraEnv"]
-    assert custom.container["envFrom"] == VALUES["extraEnvFrom"]
-    assert custom.container["volumeMounts"][3:] == VALUES["extraVolumeMounts"]
-    assert custom.pod["volumes"][2:] == VALUES["extraVolumes"]
+def test_extra_variables_and_volumes_reach_the_pods(custom_manifest):
+    assert custom_manifest.container["env"][-1:] == VALUES["extraEnv"]
+    assert custom_manifest.container["envFrom"] == VALUES["extraEnvFrom"]
+    assert custom_manifest.container["volumeMounts"][3:] == VALUES["extraVolumeMounts"]
+    assert custom_manifest.pod["volumes"][2:] == VALUES["extraVolumes"]
 
 
-def test_no_pod_has_an_api_token(custom):
-    assert custom.pod["automountServiceAccountToken"] is custom.for_job().pod["automountServiceAccountToken"] is False
+def test_no_pod_has_an_api_token(custom_manifest):
+    assert (custom_manifest.pod["automountServiceAccountToken"]
+            is custom_manifest.for_job().pod["automountServiceAccountToken"] is False)
 
 
-def test_the_override_replaces_the_release_name_everywhere(custom):
-    assert render("other", fullnameOverride="broker", **VALUES).objects == custom.objects
+def test_the_override_replaces_the_release_name_everywhere(custom_manifest):
+    assert render("other", fullnameOverride="broker", **VALUES).objects == custom_manifest.objects
 
 
-def test_a_dependency_leaves_the_release_name_to_its_parent(tmp_path):
+def test_subchart_prefixes_its_object_names_with_the_parent_release_name(tmp_path):
     parent = make_parent(tmp_path, aliases=["warren", "events", "unused"])
     manifest = render("shop", parent, warren={"enabled": True}, unused={"enabled": False}, **{"global": {"a": 1}})
     assert {name for _, name in manifest.objects} == {
@@ -134,11 +135,11 @@ def test_a_dependency_leaves_the_release_name_to_its_parent(tmp_path):
     assert manifest.objects["Service", "shop-warren"]["spec"]["selector"] == {"app": "shop-warren"}
 
 
-def test_growing_requires_that_the_permission_to_shrink_is_withdrawn():
+def test_scaling_up_requires_resetting_scale_down_to():
     assert "--set scaleDownTo=0" in template(replicas=5, scaleDownTo=3).stderr
 
 
-# Stand-ins for the commands of the Job. Each file in the working directory is a member.
+# Stubs for the commands that the Job runs. Each file in the working directory represents a cluster member.
 COMMANDS = """
 getent() { [[ $2 == "$RUNNING"-nodes.shop.svc.cluster.local. ]]; }
 warren() {
@@ -178,7 +179,7 @@ def test_the_job_refuses_to_rename_a_dependency(tmp_path):
 
 
 @pytest.mark.long
-def test_kubernetes_accepts_the_objects(custom):
-    for (kind, _), document in custom.objects.items():
+def test_kubernetes_accepts_the_objects(custom_manifest):
+    for (kind, _), document in custom_manifest.objects.items():
         if kind != "ServiceMonitor":
             kubernetes_validate.validate(document, kubernetes_validate.latest_version(), strict=True)

@@ -35,7 +35,7 @@ def apply(api, *arguments):
     assert status == 0, output
 
 
-def refusal(api, *arguments):
+def failed_upgrade_output(api, *arguments):
     """Returns the output of an upgrade that must fail before it runs the Job or changes a StatefulSet."""
     before = api.completed_jobs, api.request("GET", SETS)["items"]
     status, output = api.helm("upgrade", *arguments)
@@ -57,14 +57,14 @@ def replicas(api, name):
 def test_a_released_cluster_shrinks_only_on_request(api, released):
     apply(api, "broker", released, "--set=replicas=5,storage.size=50Gi")
     before = identities(api)
-    output = refusal(api, "broker", CHART, "--set=image.tag=0.3.1")
+    output = failed_upgrade_output(api, "broker", CHART, "--set=image.tag=0.3.1")
     assert "--set replicas=5" in output and "--set scaleDownTo=3" in output
-    # This takes even the defaults from the released chart, so the newer values are absent.
+    # --reuse-values also reuses the released chart's defaults, so the newer values are absent.
     apply(api, "broker", CHART, "--reuse-values")
     assert (identities(api), replicas(api, "broker")) == (before, 5)
 
-    assert "--set scaleDownTo=3" in refusal(api, "broker", CHART, "--set=storage.size=50Gi", "--no-hooks")
-    assert "--set storage.size=50Gi" in refusal(api, "broker", CHART, "--set=scaleDownTo=3")
+    assert "--set scaleDownTo=3" in failed_upgrade_output(api, "broker", CHART, "--set=storage.size=50Gi", "--no-hooks")
+    assert "--set storage.size=50Gi" in failed_upgrade_output(api, "broker", CHART, "--set=scaleDownTo=3")
     jobs = api.completed_jobs
     apply(api, "broker", CHART, "--reuse-values", "--set=replicas=4,scaleDownTo=4")
     assert (api.completed_jobs, replicas(api, "broker")) == (jobs + 1, 4)
@@ -74,7 +74,7 @@ def test_a_released_cluster_shrinks_only_on_request(api, released):
 
     # As `kubectl scale` does.
     api.request("PATCH", f"{SETS}/broker/scale", {"spec": {"replicas": 6}})
-    assert "--set replicas=6,scaleDownTo=0" in refusal(api, "broker", CHART, "--reuse-values")
+    assert "--set replicas=6,scaleDownTo=0" in failed_upgrade_output(api, "broker", CHART, "--reuse-values")
     apply(api, "broker", CHART, "--reuse-values", "--set=replicas=6,scaleDownTo=0")
     assert (identities(api), replicas(api, "broker")) == (before, 6)
     force = ["--force-conflicts"] if "--force-conflicts" in api.helm("upgrade", "--help")[1] else []
@@ -95,14 +95,14 @@ def test_a_cluster_that_runs_the_tag_latest_keeps_it(api, released):
         assert image() == Manifest().container["image"]
 
 
-def test_a_released_dependency_keeps_its_names(api, released, tmp_path):
+def test_upgrade_of_a_released_subchart_keeps_its_object_names(api, released, tmp_path):
     apply(api, "shop", make_parent(tmp_path / "old", released), "--set=warren.replicas=5")
     before, parent = identities(api), make_parent(tmp_path / "new")
-    assert "--set warren.replicas=5" in refusal(api, "shop", parent, "--set=warren.enabled=true")
+    assert "--set warren.replicas=5" in failed_upgrade_output(api, "shop", parent, "--set=warren.enabled=true")
     apply(api, "shop", parent, "--set=warren.enabled=true,warren.replicas=5")
     assert identities(api) == before
 
-    # As for a change of TLS.
+    # Delete the StatefulSet, as an operator does to change the TLS settings.
     api.request("DELETE", f"{SETS}/shop")
     both = make_parent(tmp_path / "both", aliases=["warren", "events"])
     apply(api, "shop", both, "--set=warren.replicas=5,events.fullnameOverride=events")
@@ -112,12 +112,12 @@ def test_a_released_dependency_keeps_its_names(api, released, tmp_path):
 def test_an_upgrade_cannot_rename_a_cluster(api):
     apply(api, "named", CHART, "--set=fullnameOverride=queues")
     before = identities(api)
-    assert "--set fullnameOverride=queues" in refusal(api, "named", CHART, "--set=fullnameOverride=other")
+    assert "--set fullnameOverride=queues" in failed_upgrade_output(api, "named", CHART, "--set=fullnameOverride=other")
     apply(api, "named", CHART, "--set=image.tag=0.3.1")
     assert identities(api) == before
 
 
-def test_a_size_that_kubernetes_spells_differently_is_no_change(api):
+def test_storage_size_that_kubernetes_normalizes_is_not_treated_as_a_change(api):
     apply(api, "sized", CHART, "--set=replicas=4,storage.size=1.5Gi")
-    assert "storage.size=1536Mi" in refusal(api, "sized", CHART, "--set=storage.size=2Gi,scaleDownTo=3")
+    assert "storage.size=1536Mi" in failed_upgrade_output(api, "sized", CHART, "--set=storage.size=2Gi,scaleDownTo=3")
     apply(api, "sized", CHART, "--set=storage.size=1.5Gi,scaleDownTo=3")

@@ -1,4 +1,4 @@
-"""A configured listener is open, or a health check fails. Misspelt and ignored restrictions are reported too."""
+"""A health check fails if a configured listener is not open, or if a restriction is misspelt or ignored."""
 import contextlib
 import http.client
 import os
@@ -18,7 +18,7 @@ def warren(*arguments):
     return subprocess.run([BINARY, *arguments], check=False, capture_output=True, text=True)
 
 
-def report(server):
+def health_report(server):
     """Returns the commands that fail, the kinds of faults in the metric, and the text of `status`."""
     url = f"http://127.0.0.1:{server.http}"
     wait_for(lambda: server.get("health/checks/ready-to-serve-clients")[0] == 200)
@@ -30,7 +30,7 @@ def report(server):
 
 
 def assert_closed(server, reason):
-    failing, kinds, status = report(server)
+    failing, kinds, status = health_report(server)
     assert (failing, kinds) == (["check ports", "check config", "status"], ["closed_listener"])
     assert reason in status and "Unhealthy: a listener is closed on warren" in status
 
@@ -42,14 +42,14 @@ def assert_closed(server, reason):
     ("stomp.listeners.ssl.1=127.0.0.1:{0}", "needs ssl_options.certfile"),
     ("mqtt.listeners.ssl.1=127.0.0.1:{0} ssl_options.certfile=missing ssl_options.keyfile=missing", "stays closed")],
     ids=["value", "address", "clash", "no certificate", "unreadable certificate"])
-def test_a_listener_that_its_settings_close_is_reported(node, settings, reason):
+def test_listener_closed_by_invalid_settings_is_reported(node, settings, reason):
     settings = settings.format(free_port()).split()
     assert_closed(node(*settings), reason)
     options = [f"--set={setting}" for setting in settings]
     assert [warren("config", "check", *strict, *options).returncode for strict in ([], ["--strict"])] == [0, 1]
 
 
-def test_a_port_that_another_program_has_is_reported(node):
+def test_port_in_use_by_another_program_is_reported(node):
     port = free_port()
     with socket.create_server(("127.0.0.2", port)):
         server = node(f"mqtt.listeners.tcp.1=127.0.0.1:{port}", f"mqtt.listeners.tcp.2=127.0.0.2:{port}")
@@ -61,19 +61,19 @@ def test_harmless_settings_fail_no_check(node):
         f"mqtt.listeners.tcp.1=localhost:{free_port()}", "stomp.listeners.tcp.1=127.0.0.1:0", "stream.frame_max=5",
         "mqtt.num_acceptors.tcp=10", "ssl_options.depth=2", "prometheus.tcp.ip=127.0.0.1")
     wait_for(lambda: server.get("health/checks/listeners")[0] == 200)
-    assert report(server)[:2] == ([], [])
+    assert health_report(server)[:2] == ([], [])
     assert warren("config", "check", "--strict", "--set=mqtt.listeners.tcp.1=1883").returncode == 0
 
 
-def test_a_misspelt_key_refuses_anonymous_clients_and_is_reported(node):
+def test_misspelt_allow_anonymous_key_takes_effect_and_is_reported(node):
     port = free_port()
-    failing, kinds, status = report(node(f"mqtt.listeners.tcp.1=127.0.0.1:{port}", "mqtt.allow_anonymus=false"))
+    failing, kinds, status = health_report(node(f"mqtt.listeners.tcp.1=127.0.0.1:{port}", "mqtt.allow_anonymus=false"))
     assert [MQTT.open(port).try_connect("c", user=user).code for user in (None, "guest")] == [0x86, 0]
     assert (failing, kinds) == (["check config", "status"], ["misspelt_setting"])
     assert "mqtt.allow_anonymus is read as mqtt.allow_anonymous" in status
 
 
-def test_a_misspelt_identity_of_anonymous_clients_refuses_them(node):
+def test_misspelt_default_user_key_refuses_anonymous_clients(node):
     mqtt, stomp = free_port(), free_port()
     server = node(
         f"mqtt.listeners.tcp.1=127.0.0.1:{mqtt}", f"stomp.listeners.tcp.1=127.0.0.1:{stomp}",
@@ -90,7 +90,7 @@ def test_a_misspelt_identity_of_anonymous_clients_refuses_them(node):
 def test_ignored_restrictions_are_reported(node, monkeypatch):
     monkeypatch.setenv("WARREN_AUTH_LDAP_COLOUR", "red")
     monkeypatch.setenv("WARREN_ENABLED_PLUGINS", "rabbitmq_mqt")
-    failing, kinds, status = report(node("mqtt.anonymous=false", "amqp_client.ssl_options.crl_check=true"))
+    failing, kinds, status = health_report(node("mqtt.anonymous=false", "amqp_client.ssl_options.crl_check=true"))
     assert (failing, kinds) == (["check config"], ["ignored_setting"])
     for name in ("WARREN_AUTH_LDAP_COLOUR", "mqtt.anonymous", "crl_check", "rabbitmq_mqt"):
         assert name in status
@@ -128,4 +128,4 @@ def test_the_peer_port_can_be_limited_to_an_interface(node, interface, open_on, 
         subprocess.run(["ip", "address", "add", "192.0.2.1", "dev", "lo"], check=True)
         server = node(
             "cluster_formation.classic_config.nodes.1=warren@node.test", f"distribution.listener.interface={interface}")
-        assert ([is_open("127.0.0.1"), is_open("192.0.2.1")], report(server)[1]) == (open_on, kinds)
+        assert ([is_open("127.0.0.1"), is_open("192.0.2.1")], health_report(server)[1]) == (open_on, kinds)

@@ -1,5 +1,6 @@
-"""What was confirmed, or answered, is so: between a client's frame and the queues nothing gets lost, doubled or
-ignored, while all nodes and links are well."""
+"""Confirms and replies can be relied on: in a healthy cluster, no message is lost, duplicated or ignored between a
+client and its queues.
+"""
 import struct
 import time
 
@@ -11,8 +12,8 @@ from local_cluster import amqp_port
 from wire import HEADER, Wire, frame, long, method, short
 
 
-def test_a_new_queue_takes_messages_through_every_node(connect, name):
-    """A client that knows of a queue may publish to it anywhere at once."""
+def test_new_queue_accepts_messages_through_every_node(connect, name):
+    """As soon as a queue is declared, a client can publish to it through any node."""
     declarer = connect(1).channel()
     publishers = [confirming(connect(node)) for node in (2, 3)]
     missing = 0
@@ -38,7 +39,7 @@ def test_a_new_binding_routes_through_every_node(connect, name):
     declarer.exchange_delete(name)
 
 
-def test_what_goes_nowhere_is_still_confirmed_or_returned(connect, name):
+def test_unroutable_message_is_confirmed_or_returned(connect, name):
     channel = confirming(connect(2))
     channel.exchange_declare(name, "fanout")
     for _ in range(100):
@@ -48,7 +49,7 @@ def test_what_goes_nowhere_is_still_confirmed_or_returned(connect, name):
     channel.exchange_delete(name)
 
 
-def test_a_dead_letter_is_in_each_queue_once_though_another_is_full(connect, name):
+def test_dead_letter_reaches_each_target_once_although_one_target_is_full(connect, name):
     channel = connect(1).channel()
     source, archive, small = f"{name}-source", f"{name}-archive", f"{name}-small"
     channel.exchange_declare(name, "fanout", durable=True)
@@ -58,7 +59,7 @@ def test_a_dead_letter_is_in_each_queue_once_though_another_is_full(connect, nam
         small, durable=True, arguments={"x-max-length": 1, "x-overflow": "reject-publish", "x-queue-type": "quorum"})
     for queue in (archive, small):
         channel.queue_bind(queue, name)
-    # Such a queue takes some more than its limit before it refuses.
+    # A quorum queue may exceed its limit by a few messages before it rejects publishes.
     publisher = confirming(connect(1))
     with pytest.raises(pika.exceptions.NackError):
         for _ in range(100):
@@ -70,10 +71,10 @@ def test_a_dead_letter_is_in_each_queue_once_though_another_is_full(connect, nam
         channel.basic_reject(method.delivery_tag, requeue=False)
     channel.cancel()
     wait_for(lambda: count(channel, archive) >= 10, what="the dead letters")
-    # What is refused is tried again each second.
+    # Refused dead letters are retried every second.
     time.sleep(3.5)
     assert sorted(bodies(channel, archive)) == [b"%d" % number for number in range(10)]
-    # The first letter can arrive as soon as there is room.
+    # The first dead letter can arrive as soon as the queue has room.
     found = [body for body in bodies(channel, small) if body != b"full"]
     wait_for(lambda: found.extend(bodies(channel, small)) or len(found) >= 10,
              what="the letters that had no room", seconds=30)
@@ -84,8 +85,8 @@ def test_a_dead_letter_is_in_each_queue_once_though_another_is_full(connect, nam
 
 
 @pytest.mark.parametrize("target", ["another", "the same"])
-def test_a_transaction_keeps_what_it_could_not_store(connect, name, target):
-    """An order that moves on is in its old queue as long as the new one does not take it."""
+def test_failed_commit_keeps_the_acknowledged_message_in_its_queue(connect, name, target):
+    """A message that a transaction moves stays in the source queue if the target queue rejects it."""
     channel = connect(1).channel()
     full = {"x-max-length": 1, "x-overflow": "reject-publish", "x-queue-type": "quorum"}
     source, small = name, f"{name}-small" if target == "another" else name
@@ -114,7 +115,7 @@ def test_a_transaction_keeps_what_it_could_not_store(connect, name, target):
 
 
 def open_channel(node):
-    """Frames to a node, on channel 1."""
+    """Opens a raw connection to the node, and channel 1 on it."""
     wire = Wire(amqp_port(node))
     wire.send(HEADER)
     wire.frame()
@@ -127,44 +128,44 @@ def open_channel(node):
     return wire
 
 
-def publish(queue):
+def publish_frames(queue):
     """The frames of a persistent message."""
     return [
         method(1, 60, 40, b"\0\0" + short(b"") + short(queue.encode()) + b"\0"),
         frame(2, 1, struct.pack(">HHQHB", 60, 0, 1, 0x1000, 2)), frame(3, 1, b"x")]
 
 
-def test_commits_that_follow_at_once_are_all_answered(connect, name):
+def test_pipelined_commits_are_all_answered(connect, name):
     channel = connect(1).channel()
     channel.queue_declare(name, durable=True)
     channel.close()
     wire = open_channel(1)
     wire.send(method(1, 90, 10))
     assert wire.frame()[2][:4] == struct.pack(">HH", 90, 11)
-    wire.send(*(publish(name) + [method(1, 90, 20)]) * 5)
+    wire.send(*(publish_frames(name) + [method(1, 90, 20)]) * 5)
     assert [wire.frame()[2][:4] for _ in range(5)] == [struct.pack(">HH", 90, 21)] * 5
     assert count(connect(1).channel(), name) == 5
 
 
-def numbered(number):
+def with_publishing_id(number):
     return pika.BasicProperties(delivery_mode=2, headers={"x-publisher-name": "p", "x-publishing-id": number})
 
 
-def test_numbered_messages_come_back(connect, management, name):
+def test_moved_or_republished_message_is_not_dropped_as_a_duplicate(connect, management, name):
     channel = confirming(connect(1))
     parking = f"{name}-parking"
     for queue in (name, parking):
         channel.queue_declare(queue, durable=True)
     for number in range(5):
-        channel.basic_publish("", name, b"%d" % number, numbered(number))
-        channel.basic_publish("", name, b"again", numbered(number))
+        channel.basic_publish("", name, b"%d" % number, with_publishing_id(number))
+        channel.basic_publish("", name, b"again", with_publishing_id(number))
     assert count(channel, name) == 5
     api = management(1)
     for source, destination in [(name, parking), (parking, name)]:
         status, answer = api.ask("POST", f"queues/%2F/{source}/move", {"destination": destination})
         assert (status, answer) == (200, {"messages": 5})
     assert count(channel, name) == 5
-    # A worker publishes what it was given with its headers and one more.
+    # A worker republishes each delivery with its original headers and one additional header.
     for _ in range(5):
         method, properties, body = channel.basic_get(name)
         properties.headers["retries"] = 1
@@ -175,7 +176,7 @@ def test_numbered_messages_come_back(connect, management, name):
         channel.queue_delete(queue)
 
 
-def test_a_moved_message_goes_to_that_queue_only(connect, management, name):
+def test_moved_message_ignores_its_cc_header(connect, management, name):
     channel = connect(1).channel()
     audit, parking = f"{name}-audit", f"{name}-parking"
     for queue in (name, audit, parking):
@@ -193,7 +194,7 @@ def test_a_moved_message_goes_to_that_queue_only(connect, management, name):
         channel.queue_delete(queue)
 
 
-def test_a_move_that_is_refused_is_no_failure(connect, management, name):
+def test_refused_move_does_not_count_as_a_failed_delivery(connect, management, name):
     channel = connect(1).channel()
     parking = f"{name}-parking"
     channel.queue_declare(name, durable=True, arguments={"x-queue-type": "quorum", "x-delivery-limit": 3})
@@ -213,15 +214,15 @@ def test_a_move_that_is_refused_is_no_failure(connect, management, name):
 
 
 @pytest.mark.parametrize("cancels", [False, True])
-def test_workers_that_take_one_job_have_not_failed_at_the_others(connect, name, cancels):
-    """Each takes one job of all that it is sent, and closes its connection."""
+def test_prefetched_messages_survive_many_clean_connection_closes(connect, name, cancels):
+    """Each worker acknowledges one of its prefetched jobs and closes. The others must not reach the delivery limit."""
     channel = confirming(connect(1))
     channel.queue_declare(name, durable=True, arguments={"x-queue-type": "quorum"})
     for number in range(60):
         channel.basic_publish("", name, b"%d" % number, PERSISTENT)
     done = []
     for _ in range(25):
-        # Unlike pika, it rejects nothing when it closes.
+        # Unlike pika, py-amqp does not reject unacknowledged messages when it closes.
         with amqp.Connection(f"127.0.0.1:{amqp_port(1)}") as connection:
             worker = connection.channel()
             jobs = []
@@ -237,8 +238,8 @@ def test_workers_that_take_one_job_have_not_failed_at_the_others(connect, name, 
     channel.queue_delete(name)
 
 
-def test_a_queue_that_is_declared_again_stays(connect, name):
-    """Whoever is told that a queue is there can rely on it for as long as `x-expires` says."""
+def test_redeclaring_a_queue_restarts_its_expiry(connect, name):
+    """After a successful declare, the queue exists for at least `x-expires`."""
     keeper = connect(2).channel()
     channel = confirming(connect(1))
     lease = 200
@@ -247,7 +248,7 @@ def test_a_queue_that_is_declared_again_stays(connect, name):
     for number in range(60):
         queue = f"{name}-{number}"
         channel.queue_declare(queue, durable=True, arguments=arguments)
-        # From a little before the end of the lease to a little behind it.
+        # Redeclare between 15 ms before and 14 ms after the expiry.
         time.sleep((lease - 15 + number % 30) / 1_000)
         declared = time.monotonic()
         keeper.queue_declare(queue, durable=True, arguments=arguments)
@@ -259,13 +260,13 @@ def test_a_queue_that_is_declared_again_stays(connect, name):
         except pika.exceptions.ChannelClosedByBroker:
             is_there = False
             channel = confirming(connect(1))
-        # On a busy machine the new lease may be over, too.
+        # On a busy machine, the renewed lease may have expired too.
         lost += not is_there and time.monotonic() - declared < lease / 1_000
     assert lost == 0
 
 
-def test_a_policy_that_is_answered_is_in_force(connect, management, name):
-    """Led by whichever node, a queue buries what is rejected behind the answer."""
+def test_policy_is_in_force_as_soon_as_its_request_returns(connect, management, name):
+    """A message that is rejected after the response is dead-lettered, whichever node leads its queue."""
     channel = connect(1).channel()
     channel.queue_declare(f"{name}-dead", durable=True)
     for number in range(60):
@@ -289,8 +290,8 @@ def test_a_policy_that_is_answered_is_in_force(connect, management, name):
 
 
 @pytest.mark.parametrize("reason", ["expired", "maxlen", "delivery_limit"])
-def test_the_deaths_that_a_publisher_sends_are_not_the_brokers(connect, name, reason):
-    """A program that publishes what it was given, with its headers, means no circle."""
+def test_x_death_header_from_a_publisher_does_not_trigger_cycle_detection(connect, name, reason):
+    """A client that republishes a delivery with its headers does not create a dead-letter cycle."""
     channel = connect(1).channel()
     wait = f"{name}-wait"
     channel.queue_declare(name, durable=True)
@@ -299,7 +300,7 @@ def test_the_deaths_that_a_publisher_sends_are_not_the_brokers(connect, name, re
     deaths = [{"queue": name, "reason": reason, "count": 1}]
     channel.basic_publish("", wait, b"x", pika.BasicProperties(delivery_mode=2, headers={"x-death": deaths}))
     wait_for(lambda: count(channel, name) == 1, what="the message")
-    # As often as somebody brings it back.
+    # The message survives each further republish too.
     for _ in range(3):
         method, properties, body = channel.basic_get(name)
         channel.basic_publish("", wait, body, properties)
@@ -309,7 +310,7 @@ def test_the_deaths_that_a_publisher_sends_are_not_the_brokers(connect, name, re
         channel.queue_delete(queue)
 
 
-def test_dead_letters_in_a_circle_end(api, connect, name):
+def test_dead_letter_cycle_drops_the_message(api, connect, name):
     channel = connect(1).channel()
     queues = [name, f"{name}-2"]
     for queue, other in (queues, reversed(queues)):
@@ -331,7 +332,7 @@ def test_dead_letters_in_a_circle_end(api, connect, name):
         channel.queue_delete(queue)
 
 
-def test_every_key_is_matched_at_every_exchange(connect, name):
+def test_cc_and_bcc_keys_are_matched_at_every_exchange(connect, name):
     channel = connect(1).channel()
     direct, topic = f"{name}-d", f"{name}-t"
     channel.exchange_declare(direct, "direct")
@@ -346,36 +347,36 @@ def test_every_key_is_matched_at_every_exchange(connect, name):
         channel.exchange_delete(exchange)
 
 
-def numbers(channel, queue):
+def bodies_as_integers(channel, queue):
     return [int(body) for body in bodies(channel, queue)]
 
 
-def test_a_numbered_message_that_came_back_may_be_sent_again(connect, name):
-    """The queue has never seen it, whatever it has taken since."""
+def test_returned_message_can_be_resent_with_the_same_publishing_id(connect, name):
+    """The queue never stored the returned message, so it is no duplicate even after higher publishing IDs."""
     channel = confirming(connect(1))
     channel.exchange_declare(name)
     channel.queue_declare(name, durable=True)
     channel.queue_bind(name, name, "a")
     for number, key in enumerate("aba"):
         try:
-            channel.basic_publish(name, key, b"%d" % number, numbered(number), mandatory=True)
+            channel.basic_publish(name, key, b"%d" % number, with_publishing_id(number), mandatory=True)
         except pika.exceptions.UnroutableError:
             assert number == 1
-    channel.basic_publish(name, "a", b"1", numbered(1))
-    channel.basic_publish(name, "a", b"1", numbered(1))
-    assert numbers(channel, name) == [0, 2, 1]
+    channel.basic_publish(name, "a", b"1", with_publishing_id(1))
+    channel.basic_publish(name, "a", b"1", with_publishing_id(1))
+    assert bodies_as_integers(channel, name) == [0, 2, 1]
     channel.queue_delete(name)
     channel.exchange_delete(name)
 
 
 @pytest.mark.parametrize("closes", ["channel", "connection"])
-def test_what_was_sent_before_a_close_is_done(connect, name, closes):
-    """A program of callbacks sends everything in a row, and waits for nothing."""
+def test_frames_pipelined_before_a_close_are_processed(connect, name, closes):
+    """An asynchronous client sends its frames and the close without waiting for replies."""
     connect(1).channel().queue_declare(name, durable=True)
     wire = open_channel(2)
     close = struct.pack(">H", 200) + short(b"") + b"\0\0\0\0"
     wire.send(
-        method(1, 50, 10, b"\0\0" + short(name.encode()) + b"\x02" + long(b"")), *publish(name) * 50,
+        method(1, 50, 10, b"\0\0" + short(name.encode()) + b"\x02" + long(b"")), *publish_frames(name) * 50,
         method(0, 10, 50, close) if closes == "connection" else method(1, 20, 40, close))
     answers = [struct.unpack(">HH", wire.frame()[2][:4]) for _ in range(2)]
     assert answers == [(50, 11), (10, 51) if closes == "connection" else (20, 41)]
@@ -384,33 +385,33 @@ def test_what_was_sent_before_a_close_is_done(connect, name, closes):
     channel.queue_delete(name)
 
 
-def test_a_close_behind_an_error_is_answered(connect, name):
-    """The client may have closed its channel before it hears that the broker has."""
+def test_channel_close_that_crosses_a_channel_error_is_answered(connect, name):
+    """The client may close its channel before it receives the broker's `channel.close`."""
     wire = open_channel(2)
     wire.send(
         method(1, 60, 40, b"\0\0" + short(name.encode()) + short(b"") + b"\0"),
         frame(2, 1, struct.pack(">HHQH", 60, 0, 0, 0)),
         method(1, 20, 40, struct.pack(">H", 200) + short(b"") + b"\0" * 4))
     assert [struct.unpack(">HH", wire.frame()[2][:4]) for _ in range(2)] == [(20, 40), (20, 41)]
-    # Its number is free again.
+    # The channel number is free again.
     wire.send(method(1, 20, 10, short(b"")))
     assert struct.unpack(">HH", wire.frame()[2][:4]) == (20, 11)
 
 
-def test_numbers_spread_over_two_queues_are_known_in_both(connect, name):
+def test_publishing_ids_spread_over_two_queues_are_deduplicated_in_both(connect, name):
     channel = confirming(connect(1))
     queues = [f"{name}-{number}" for number in range(2)]
     for queue in queues:
         channel.queue_declare(queue, durable=True)
     for _ in range(2):
         for number in range(1_200):
-            channel.basic_publish("", queues[number % 2], b"x", numbered(number))
+            channel.basic_publish("", queues[number % 2], b"x", with_publishing_id(number))
     for queue in queues:
         assert count(channel, queue) == 600
         channel.queue_delete(queue)
 
 
-def test_messages_that_failed_too_often_take_no_room(connect, name):
+def test_messages_over_the_delivery_limit_do_not_count_towards_max_length(connect, name):
     channel = confirming(connect(1))
     limits = {"x-max-length": 2, "x-overflow": "reject-publish", "x-delivery-limit": 0}
     channel.queue_declare(name, durable=True, arguments=limits)
@@ -425,14 +426,14 @@ def test_messages_that_failed_too_often_take_no_room(connect, name):
     channel.queue_delete(name)
 
 
-def test_a_delayed_message_waits_its_turn(connect, name):
+def test_delayed_message_regains_its_position_when_it_is_due(connect, name):
     channel = confirming(connect(1))
     channel.queue_declare(name, durable=True)
     delayed = pika.BasicProperties(delivery_mode=2, headers={"x-delay": 200})
     for number in range(5):
         channel.basic_publish("", name, b"%d" % number, delayed if number == 3 else PERSISTENT)
     wait_for(lambda: count(channel, name) == 5, what="the delayed message")
-    assert numbers(channel, name) == list(range(5))
+    assert bodies_as_integers(channel, name) == list(range(5))
     channel.queue_delete(name)
 
 
@@ -450,14 +451,14 @@ def test_dead_letters_that_had_to_wait_keep_their_order(connect, name):
     assert count(channel, dead) == 0
     channel.queue_bind(dead, dead, "k")
     wait_for(lambda: count(channel, dead) == 30, what="the dead letters")
-    assert numbers(channel, dead) == list(range(30))
+    assert bodies_as_integers(channel, dead) == list(range(30))
     for queue in (name, dead):
         channel.queue_delete(queue)
     channel.exchange_delete(dead)
 
 
-def test_a_queue_goes_without_the_consumers_that_come(connect, name):
-    """One leaves as the last, and another one comes: it is refused, or the queue stays."""
+def test_auto_delete_does_not_cancel_a_concurrent_new_consumer(connect, name):
+    """The last consumer leaves while a new one subscribes. Either the new one is refused, or the queue is kept."""
     leaving, coming = connect(3), connect(2)
     lost = 0
     for number in range(60):

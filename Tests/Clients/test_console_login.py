@@ -99,7 +99,7 @@ def test_a_user_logs_in_and_out(console, browser, provider, node):
     assert console.stored() == {}
 
 
-def test_an_expired_token_is_renewed_once_or_leads_to_the_login(console, browser, provider):
+def test_expired_token_is_refreshed_once_or_leads_to_the_login_page(console, browser, provider):
     console.log_in()
     expired, count = "Bearer " + provider.token(exp=1), provider.requests["/token"]
     console.store(authorization=expired)
@@ -125,7 +125,7 @@ def test_a_callback_without_a_code_or_the_state_is_not_redeemed(console, provide
     assert provider.requests["/token"] == count and console.stored() == {}
 
 
-def test_a_failing_provider_and_bad_requests_are_told_apart(node, provider, monkeypatch):
+def test_token_endpoint_distinguishes_provider_failures_from_bad_requests(node, provider, monkeypatch):
     grant = {"resource": "rabbitmq", "refresh_token": "unknown"}
     status, refusal = node.ask("POST", "warren/login/token", grant)
     assert status == 400 and "invalid_grant" in refusal["reason"]
@@ -157,7 +157,7 @@ def test_resource_servers_have_their_own_clients(tmp_path, provider):
     ({"management.oauth_provider_url": "http://localhost"}, False, "https://"),
     ({"auth_backends.2": "internal"}, False, "needs oauth2 in auth_backends"),
     ({"management.oauth_enabled": "false", "management.oauth_provider_url": "nonsense"}, True, "has no effect")])
-def test_the_keys_are_checked_only_if_the_login_is_enabled(provider, changes, is_valid, text):
+def test_oauth_settings_are_validated_only_if_oauth_is_enabled(provider, changes, is_valid, text):
     settings = arguments({**provider.settings(), **SETTINGS, **changes})
     done = subprocess.run(
         [BINARY, "config", "check", *(part for each in settings for part in ("--set", each))],

@@ -1,4 +1,4 @@
-"""Runs the container image. Tests/make-base-image makes its base."""
+"""Runs the container image. Tests/make-base-image builds its base image."""
 import contextlib
 import json
 import os
@@ -67,7 +67,7 @@ def podman(engine):
 
 
 @contextlib.contextmanager
-def orders(address):
+def orders_channel(address):
     with pika.BlockingConnection(pika.URLParameters(f"amqp://{address}")) as connection:
         channel = connection.channel()
         channel.confirm_delivery()
@@ -76,12 +76,12 @@ def orders(address):
 
 
 def publish(body, address="127.0.0.1"):
-    with orders(address) as channel:
+    with orders_channel(address) as channel:
         channel.basic_publish("", "orders", body, mandatory=True)
 
 
 def take_all(address="127.0.0.1"):
-    with orders(address) as channel:
+    with orders_channel(address) as channel:
         return list(iter(lambda: channel.basic_get("orders", auto_ack=True)[2], None))
 
 
@@ -92,7 +92,7 @@ def start(podman, *options):
     podman.await_ready("node")
 
 
-def test_the_command_in_the_manual_keeps_messages_in_its_volume(podman):
+def test_docker_command_from_the_manual_keeps_messages_in_its_volume(podman):
     script = manual.blocks(manual.sections("installation")["Docker"], "sh")[0].replace("\\\n", "")
     line = next(line for line in script.splitlines() if line.startswith("docker run"))
     command = shlex.split(line.replace("65536", f"{FILE_LIMIT} --ulimit nproc={PROCESS_LIMIT}"))[1:]
@@ -175,21 +175,21 @@ def test_a_compose_file_for_rabbitmq_works(podman, tmp_path):
     assert take_all("shop:secret@127.0.0.1") == [b"kept"]
 
 
-def test_the_health_check_finds_another_management_port(podman):
+def test_health_check_follows_a_changed_management_port(podman):
     podman("run", "--detach", "--name=node", "--env=WARREN_MANAGEMENT_TCP_PORT=8080", "warren")
     until(lambda: podman("healthcheck", "run", "node", check=False).returncode == 0, seconds=30)
 
 
 @pytest.mark.parametrize(
     "path", ["/var/lib/rabbitmq", "/var/lib/rabbitmq/mnesia", "/bitnami", "/bitnami/rabbitmq/mnesia"])
-def test_messages_are_kept_in_a_volume_for_rabbitmq(podman, path):
+def test_messages_persist_in_a_volume_at_a_rabbitmq_data_path(podman, path):
     start(podman, f"--volume=data:{path}")
     publish(b"kept")
     start(podman, f"--volume=data:{path}")
     assert take_all() == [b"kept"]
 
 
-def test_a_node_with_data_in_that_volume_starts_without_its_seed(podman):
+def test_node_with_existing_data_starts_although_its_seed_node_is_unreachable(podman):
     start(podman, "--volume=data:/bitnami")
     publish(b"kept")
     start(podman, "--volume=data:/bitnami", "--env=RABBITMQ_CLUSTER_NODE_NAME=rabbit@192.0.2.1")
@@ -211,7 +211,7 @@ def test_a_guest_from_definitions_stays_local_if_a_mount_hides_the_defaults(podm
     publish(b"from guest")
 
 
-def test_messages_are_kept_where_the_variable_of_rabbitmq_says(podman, tmp_path):
+def test_messages_persist_under_rabbitmq_mnesia_base(podman, tmp_path):
     os.chown(tmp_path, 999, 999)
     options = [f"--volume={tmp_path}:/data", "--env=RABBITMQ_MNESIA_BASE=/data/mnesia"]
     start(podman, *options)
@@ -220,13 +220,13 @@ def test_messages_are_kept_where_the_variable_of_rabbitmq_says(podman, tmp_path)
     assert take_all() == [b"kept"]
 
 
-def test_a_variable_does_not_move_the_data_out_of_every_volume(podman):
+def test_rabbitmq_mnesia_base_outside_any_volume_is_ignored(podman):
     start(podman, "--env=RABBITMQ_MNESIA_BASE=/var/lib/rabbitmq/mnesia")
     assert podman("exec", "node", "ls", "/var/lib/rabbitmq/mnesia").stdout == ""
     assert podman("exec", "node", "ls", "/var/lib/warren/data").stdout != ""
 
 
-def test_a_mounted_configuration_directory_names_the_volume(podman, tmp_path):
+def test_mounted_rabbitmq_env_conf_selects_the_data_volume(podman, tmp_path):
     os.chown(tmp_path, 999, 999)
     (tmp_path / "etc").mkdir()
     (tmp_path / "etc/rabbitmq-env.conf").write_text("MNESIA_BASE=/data\n")
@@ -234,7 +234,7 @@ def test_a_mounted_configuration_directory_names_the_volume(podman, tmp_path):
     assert list((tmp_path / "warren").iterdir())
     with pytest.raises(pika.exceptions.ProbableAuthenticationError):
         publish(b"from guest")
-    # A shell's history in the home directory is not taken for data.
+    # A shell history file in the home directory must not be mistaken for node data.
     podman("exec", "node", "touch", "/var/lib/warren/.bash_history")
     podman("restart", "node")
     podman.await_ready("node")
@@ -248,7 +248,7 @@ def test_a_configured_data_directory_is_kept(podman, tmp_path):
     assert podman("exec", "node", "ls", "/var/lib/rabbitmq").stdout.split() == ["mnesia", "own"]
 
 
-def test_a_volume_for_warren_comes_first(podman):
+def test_warren_volume_takes_precedence_over_a_rabbitmq_volume(podman):
     own, other = "--volume=own:/var/lib/warren", "--volume=other:/var/lib/rabbitmq"
     start(podman, own, other)
     publish(b"kept")
@@ -259,7 +259,7 @@ def test_a_volume_for_warren_comes_first(podman):
     assert done.returncode == 1 and "both /var/lib/warren and /var/lib/rabbitmq/warren" in done.stderr
 
 
-def test_a_directory_with_the_data_of_rabbitmq_is_reported_and_kept(podman, tmp_path):
+def test_volume_with_rabbitmq_data_is_reported_and_left_intact(podman, tmp_path):
     store = tmp_path / "mnesia/rabbit@host/msg_stores"
     store.mkdir(parents=True)
     (store / "0.rdq").write_text("messages")
@@ -289,7 +289,7 @@ def bitnami_service(host):
 
 
 @pytest.mark.parametrize("service", [official_service, bitnami_service])
-def test_members_that_know_only_a_seed_stop_with_instructions_that_work(podman, tmp_path, service):
+def test_nodes_that_know_only_a_seed_exit_with_instructions_that_form_a_cluster(podman, tmp_path, service):
     key, hosts = "cluster_formation.classic_config.nodes", ["one", "two", "three"]
     (tmp_path / "cookie").write_text("SWQOKODSQALRPCLNMEQG")
     (tmp_path / "rabbitmq.conf").write_text(f"{key}.1 = rabbit@one\nlog.file = rabbit.log\n")
@@ -344,7 +344,7 @@ for options in [{}, {"port": 5673, "username": "shop", "password": "secret", "vh
 """
 
 
-def test_the_python_module_of_testcontainers(podman):
+def test_testcontainers_rabbitmq_module_starts_the_image(podman):
     path = podman.directory / "api.sock"
     variables = podman.environment | {
         "DOCKER_HOST": f"unix://{path}", "TESTCONTAINERS_RYUK_DISABLED": "true",

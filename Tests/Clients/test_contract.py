@@ -1,4 +1,4 @@
-"""What a single node does for the clients of every protocol. Tests/Chaos/test_contract_in_a_cluster.py has the rest."""
+"""Single-node behaviour that all protocols share. Tests/Chaos/test_contract_in_a_cluster.py covers clusters."""
 import contextlib
 import socket
 import ssl
@@ -15,17 +15,17 @@ from websocket import WebSocketBadStatusException, WebSocketException
 
 pytest_plugins = ["protocols"]
 wait = Management.wait
-websockets = pytest.mark.parametrize(
+for_websocket_protocols = pytest.mark.parametrize(
     "protocol", [each for each in PROTOCOLS if each.subprotocol], ids=lambda each: each.name)
-acknowledging = pytest.mark.parametrize(
+for_acknowledging_protocols = pytest.mark.parametrize(
     "protocol", [each for each in PROTOCOLS if not each.is_stream] + [WEB_AMQP10], ids=lambda each: each.name)
-declaring = pytest.mark.parametrize(
+for_declaring_protocols = pytest.mark.parametrize(
     "protocol", [each for each in PROTOCOLS if not each.is_mqtt], ids=lambda each: each.name)
 # For checks that an adapter makes in the same way over TCP and over a WebSocket.
-adapters = pytest.mark.parametrize("protocol", [
+for_each_adapter = pytest.mark.parametrize("protocol", [
     pytest.param(each, id=each.name, marks=[pytest.mark.long] if each.subprotocol else []) for each in PROTOCOLS])
 # For checks of the transport. All protocols share the code for WebSockets.
-transports = pytest.mark.parametrize("protocol", [
+for_each_transport = pytest.mark.parametrize("protocol", [
     pytest.param(each, id=each.name, marks=[pytest.mark.long] if each.name in ("web-amqp", "web-stomp") else [])
     for each in PROTOCOLS])
 ALICE = {"user": "alice", "password": "secret"}
@@ -59,7 +59,7 @@ def grant(server, **patterns):
     assert server.put("permissions/%2F/alice", {"configure": ".*", "write": ".*", "read": ".*", **patterns})[0] < 300
 
 
-def ready(server):
+def ready_count(server):
     return server.get("queues/%2F/q")[1].get("messages_ready")
 
 
@@ -67,7 +67,7 @@ def connections(server):
     return server.get("connections")[1]
 
 
-@acknowledging
+@for_acknowledging_protocols
 def test_messages_arrive_in_order_within_the_prefetch_limit(serve, dial, protocol):
     server = serve(backlog=True)
     client = dial(server.port).log_in()
@@ -84,7 +84,7 @@ def test_messages_arrive_in_order_within_the_prefetch_limit(serve, dial, protoco
     assert successor.receive()[:2] == (second.body, protocol.marks_redeliveries)
 
 
-@adapters
+@for_each_adapter
 @pytest.mark.parametrize("missing, operation", [
     ("configure", lambda client: client.declare("new")), ("write", lambda client: publish(client, "q", b"x")),
     ("read", lambda client: client.subscribe("q"))], ids=["configure", "write", "read"])
@@ -94,10 +94,10 @@ def test_an_operation_needs_its_permission(serve, dial, protocol, missing, opera
     client = dial(server.port).log_in(**ALICE)
     with pytest.raises(Ended, match=protocol.reason(f"ACCESS_REFUSED - {missing} access", "code 16", "code 0x87")):
         operation(client)
-    assert server.get("queues/%2F/new")[0] == 404 and not ready(server)
+    assert server.get("queues/%2F/new")[0] == 404 and not ready_count(server)
 
 
-@adapters
+@for_each_adapter
 def test_revoked_permissions_stop_a_publisher_and_a_consumer(serve, dial, protocol):
     server = serve(backlog=True)
     grant(server)
@@ -118,7 +118,7 @@ def test_revoked_permissions_stop_a_publisher_and_a_consumer(serve, dial, protoc
     assert owner.receive()[:2] == (b"secret", False)
 
 
-@transports
+@for_each_transport
 def test_a_deleted_user_is_disconnected(serve, dial, protocol):
     server = serve()
     grant(server)
@@ -129,7 +129,7 @@ def test_a_deleted_user_is_disconnected(serve, dial, protocol):
 
 
 @pytest.mark.parametrize("limit", ["vhost-limits/%2F", "user-limits/alice"], ids=["vhost", "user"])
-@transports
+@for_each_transport
 def test_a_connection_limit_counts_open_connections(serve, dial, protocol, limit):
     server = serve()
     grant(server)
@@ -143,7 +143,7 @@ def test_a_connection_limit_counts_open_connections(serve, dial, protocol, limit
     publish(dial(server.port).log_in(**ALICE), "q", b"x")
 
 
-@declaring
+@for_declaring_protocols
 def test_the_queue_limit_applies(serve, dial, protocol):
     server = serve()
     assert server.put("vhost-limits/%2F/max-queues", {"value": 2})[0] < 300
@@ -154,7 +154,7 @@ def test_the_queue_limit_applies(serve, dial, protocol):
     assert sorted(queue["name"] for queue in server.get("queues")[1]) == ["q", "second"]
 
 
-@transports
+@for_each_transport
 def test_the_message_size_limit_applies(serve, dial, protocol):
     server = serve("max_message_size=5000")
     client = dial(server.port).log_in()
@@ -164,11 +164,11 @@ def test_the_message_size_limit_applies(serve, dial, protocol):
     publish(client, "q", b"x" * largest)
     with pytest.raises(Ended, match=protocol.reason("5000", "code 17", "code 0x95")):
         publish(client, "q", b"x" * (largest + 1))
-    wait(lambda: ready(server) == 1)
+    wait(lambda: ready_count(server) == 1)
 
 
-@transports
-def test_a_slow_reader_holds_little_memory_and_delays_nobody(serve, dial, protocol):
+@for_each_transport
+def test_slow_reader_uses_little_memory_and_does_not_delay_other_clients(serve, dial, protocol):
     server, count = serve(backlog=True), 96
     # A transient message would reach an MQTT client at QoS 0.
     properties = pika.BasicProperties(delivery_mode=2 if protocol.is_mqtt else None)
@@ -179,8 +179,8 @@ def test_a_slow_reader_holds_little_memory_and_delays_nobody(serve, dial, protoc
             channel.basic_publish("amq.topic", "q", b"%02d" % number + b"x" * (1 << 20), properties)
 
     def resident_bytes():
-        with open(f"/proc/{server.process.pid}/status") as status:
-            return next(int(line.split()[1]) << 10 for line in status if line.startswith("RssAnon"))
+        with open(f"/proc/{server.process.pid}/status") as upgrade_status:
+            return next(int(line.split()[1]) << 10 for line in upgrade_status if line.startswith("RssAnon"))
 
     before, slow, other = resident_bytes(), dial(server.port).log_in(), dial(server.port).log_in()
     slow.subscribe("q", acknowledges=False)
@@ -195,7 +195,7 @@ def test_a_slow_reader_holds_little_memory_and_delays_nobody(serve, dial, protoc
 
 
 @pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if not each.is_amqp10], ids=lambda each: each.name)
-def test_only_clients_that_miss_a_deadline_are_closed(serve, dial, protocol):
+def test_only_clients_that_miss_the_login_or_heartbeat_timeout_are_closed(serve, dial, protocol):
     server = serve(protocol.login_timeout)
     without_heartbeats = dial(server.port).log_in()
     began, anonymous, silent = time.monotonic(), dial(server.port), dial(server.port).log_in(heartbeat=1)
@@ -208,7 +208,7 @@ def test_only_clients_that_miss_a_deadline_are_closed(serve, dial, protocol):
 
 
 @pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each.is_amqp10], ids=lambda each: each.name)
-def test_clients_that_miss_a_deadline_of_the_server_are_closed(serve, dial, protocol):
+def test_amqp10_clients_that_miss_the_login_or_idle_timeout_are_closed(serve, dial, protocol):
     """In AMQP 1.0 the server alone decides how long a client may be silent."""
     server = serve(protocol.login_timeout, "heartbeat=1")
     began, anonymous, silent = time.monotonic(), dial(server.port), dial(server.port).log_in()
@@ -219,7 +219,7 @@ def test_clients_that_miss_a_deadline_of_the_server_are_closed(serve, dial, prot
     wait(lambda: "handshake timeout" in server.text() and "missed heartbeats" in server.text())
 
 
-@websockets
+@for_websocket_protocols
 def test_a_client_that_never_opens_its_websocket_is_closed(serve, protocol):
     server = serve(protocol.login_timeout)
     with socket.create_connection(("127.0.0.1", server.port), timeout=30) as client:
@@ -229,8 +229,8 @@ def test_a_client_that_never_opens_its_websocket_is_closed(serve, protocol):
     wait(lambda: "handshake timeout" in server.text())
 
 
-@transports
-def test_another_protocol_gets_one_log_line(serve, protocol):
+@for_each_transport
+def test_client_of_the_wrong_protocol_causes_one_log_line(serve, protocol):
     server = serve()
     greetings = {"AMQP 0-9-1": b"AMQP\0\0\x09\x01", "STOMP": b"CONNECT\naccept-version:1.2\n\n\0"}
     name = "STOMP" if "amqp" in protocol.name else "AMQP 0-9-1"
@@ -247,7 +247,7 @@ def test_another_protocol_gets_one_log_line(serve, protocol):
 
 @pytest.fixture
 def serve_tls(serve, tmp_path):
-    """Starts a node with a TLS listener. Its `context` method returns a client's, with a certificate for a name."""
+    """Starts a node with a TLS listener. `context(name)` returns a client TLS context with a certificate for `name`."""
     def start(*settings):
         authority = Authority(tmp_path)
         certificate, key = authority.sign("server", "/CN=localhost")
@@ -276,7 +276,7 @@ def test_tls_carries_messages(serve_tls, dial):
     wait(lambda: [each["ssl"] for each in connections(server)] == [True])
 
 
-def test_a_client_certificate_names_the_user(serve_tls, dial, protocol):
+def test_client_certificate_identifies_the_user(serve_tls, dial, protocol):
     server = serve_tls(
         "ssl_options.verify=verify_peer", "ssl_options.fail_if_no_peer_cert=true", "ssl_cert_login_from=common_name",
         "auth_mechanisms.1=PLAIN", protocol.certificate_login)
@@ -309,13 +309,16 @@ PROXY_HEADERS = {
 
 @pytest.fixture
 def behind_proxy(protocol, monkeypatch):
-    """The setting for the PROXY protocol. For AMQP it also applies to the listener at which `Node` awaits the start."""
+    """Returns the setting that enables the PROXY protocol.
+
+    For AMQP the setting also affects the listener that `Node` polls at startup, so that poll is stubbed out.
+    """
     if not protocol.prefix:
         monkeypatch.setattr("single.Node.connect", lambda _: socket.socket())
     return f"{protocol.prefix}proxy_protocol=true"
 
 
-def test_a_proxy_header_names_the_client(serve_tls, dial, behind_proxy):
+def test_proxy_header_sets_the_reported_client_address(serve_tls, dial, behind_proxy):
     """The header comes before the TLS handshake."""
     server = serve_tls(behind_proxy)
     grant(server)
@@ -331,7 +334,7 @@ def test_guest_is_not_local_behind_a_proxy(serve, dial, behind_proxy):
         dial(server.port, preamble=PROXY_HEADERS["192.0.2.1"]).log_in()
 
 
-@transports
+@for_each_transport
 def test_a_missing_or_malformed_proxy_header_is_refused(serve, dial, behind_proxy):
     server = serve(behind_proxy)
     for problem, preamble in [("missing", b""), ("malformed", b"PROXY TCP4 no address 1 2\r\n")]:
@@ -342,25 +345,25 @@ def test_a_missing_or_malformed_proxy_header_is_refused(serve, dial, behind_prox
 
 # WebSockets
 
-def status(dial, server, **options):
+def upgrade_status(dial, server, **options):
     try:
         return dial(server.port, **options).stream.websocket.status
     except WebSocketBadStatusException as refusal:
         return refusal.status_code
 
 
-@websockets
+@for_websocket_protocols
 @pytest.mark.parametrize("allowed, statuses", [
     (None, [101, 403, 403, 403]), ("https://app.example", [403, 101, 403, 403]), ("*", [101] * 4)],
     ids=["default", "listed", "all"])
 def test_origins_are_checked(serve, dial, protocol, allowed, statuses):
     server = serve(*[f"{protocol.prefix}allow_origins.1={allowed}"] if allowed else [])
     origins = ["http://localhost:8000", "https://app.example", "https://app.example.evil.example", "null"]
-    assert [status(dial, server, origin=origin) for origin in origins] == statuses
-    assert status(dial, server, suppress_origin=True) == 101
+    assert [upgrade_status(dial, server, origin=origin) for origin in origins] == statuses
+    assert upgrade_status(dial, server, suppress_origin=True) == 101
 
 
-@websockets
-def test_the_path_can_be_changed(serve, dial, protocol):
+@for_websocket_protocols
+def test_websocket_path_is_configurable(serve, dial, protocol):
     server = serve(f"{protocol.prefix}ws_path=/broker")
-    assert [status(dial, server, path=path) for path in ("/broker", "/ws")] == [101, 404]
+    assert [upgrade_status(dial, server, path=path) for path in ("/broker", "/ws")] == [101, 404]

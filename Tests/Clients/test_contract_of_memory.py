@@ -1,4 +1,4 @@
-"""Slow clients and waiting publishers take bounded memory and hold nobody up, in every protocol."""
+"""In every protocol, slow clients and blocked publishers use bounded memory and do not delay other clients."""
 import contextlib
 import os
 import socket
@@ -37,18 +37,18 @@ def declare(server, protocol, queue, key=None):
     assert server.ask("POST", f"bindings/%2F/e/amq.topic/q/{queue}", {"routing_key": key or queue})[0] == 201
 
 
-def peak(server):
+def peak_bytes(server):
     with open(f"/proc/{server.process.pid}/status") as status:
         return next(int(line.split()[1]) << 10 for line in status if line.startswith("VmHWM"))
 
 
-def resident(server):
+def resident_bytes(server):
     with open(f"/proc/{server.process.pid}/status") as status:
         return next(int(line.split()[1]) << 10 for line in status if line.startswith("RssAnon"))
 
 
 def stalled_readers(server, dial, protocol, count, key):
-    """Clients that each get all messages with a routing key, and have so small a socket that little leaves the node."""
+    """Returns subscribers to `key` that do not read. Small receive buffers keep most of the data in the node."""
     if protocol.is_stream:
         declare(server, protocol, key)
     readers = []
@@ -72,39 +72,39 @@ def broadcast(server, key, *bodies):
 
 
 @plain_sockets
-def test_a_large_body_is_kept_once_for_all_slow_receivers(serve, dial, protocol):
+def test_large_body_is_stored_once_for_all_slow_receivers(serve, dial, protocol):
     server, body = serve(LIMIT), os.urandom(8 * MIB)
     readers = stalled_readers(server, dial, protocol, 30, "all")
-    before = resident(server)
+    before = resident_bytes(server)
     broadcast(server, "all", body)
     # The first byte shows that the node has begun to send.
     for reader in readers[:1 if protocol.is_stream else None]:
         assert reader.stream.recv(1, socket.MSG_PEEK)
-    wait(lambda: resident(server) - before < 120 * MIB)
+    wait(lambda: resident_bytes(server) - before < 120 * MIB)
     assert all(reader.receive().body == body for reader in readers[::6])
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS[:1], ids=lambda each: each.name)
-def test_a_large_body_is_shared_in_small_frames_too(serve, protocol):
+def test_large_body_is_shared_when_frame_max_is_small(serve, protocol):
     server, body = serve(LIMIT), os.urandom(12 * MIB)
     parameters = pika.ConnectionParameters("127.0.0.1", server.port, frame_max=8192, heartbeat=0)
     channels = [pika.BlockingConnection(parameters).channel() for _ in range(20)]
     for number, channel in enumerate(channels):
         declare(server, protocol, f"all-{number}", "all")
         channel.basic_consume(f"all-{number}", lambda _, *delivery: received.append(delivery[-1]))
-    before, received = resident(server), []
+    before, received = resident_bytes(server), []
     broadcast(server, "all", body)
     wait(lambda: sum(each["messages_unacknowledged"] for each in server.get("queues")[1]) == 20)
     wait(lambda: not channels[-1].connection.process_data_events(0.1) and received)
-    wait(lambda: resident(server) - before < 120 * MIB)
+    wait(lambda: resident_bytes(server) - before < 120 * MIB)
     assert received == [body]
 
 
 @pytest.mark.long
 @plain_sockets
 @pytest.mark.parametrize("size", [1000, 300_000])
-def test_stalled_receivers_leave_a_node_within_its_limit(serve, dial, protocol, size):
-    """With `-s`, it also prints the rate of a healthy client before and beside them."""
+def test_stalled_receivers_keep_the_node_within_its_memory_bound(serve, dial, protocol, size):
+    """With `-s`, also prints a healthy client's rate with stalled receivers, relative to its rate without them."""
     # The clients send no heartbeats, and in AMQP 1.0 only the server can turn them off.
     server = serve(LIMIT, "heartbeat=0")
     declare(server, protocol, "healthy")
@@ -123,13 +123,13 @@ def test_stalled_receivers_leave_a_node_within_its_limit(serve, dial, protocol, 
     stalled_readers(server, dial, protocol, 100, "all")
     broadcast(server, "all", *(os.urandom(size) for _ in range(8_000_000 // size)))
     wait(lambda: server.get("health/checks/alarms")[0] == 200)
-    print(f"\n{protocol.name}, {size} bytes: {rate() / alone:.2f} of the rate, peak {peak(server) // MIB} MiB")
-    assert peak(server) < 384 * MIB
+    print(f"\n{protocol.name}, {size} bytes: {rate() / alone:.2f} of the rate, peak {peak_bytes(server) // MIB} MiB")
+    assert peak_bytes(server) < 384 * MIB
 
 
 @pytest.fixture
 def alarmed(serve, protocol, dial, tmp_path):
-    """A node with a disk alarm, whose queue `q` has the messages 0 to 2 from before it."""
+    """A node with a disk alarm. Its queue `q` holds the messages 0 to 2, which were published before the alarm."""
     same = f"data_dir={tmp_path / 'kept'}", f"cluster_formation.classic_config.nodes.1=warren@127.0.0.1:{free_port()}"
     server = serve(*same)
     declare(server, protocol, "q")
@@ -144,7 +144,7 @@ def alarmed(serve, protocol, dial, tmp_path):
     return server
 
 
-def test_an_alarm_stores_nothing_of_short_connections(alarmed, dial):
+def test_messages_from_short_connections_are_not_stored_during_an_alarm(alarmed, dial):
     for _ in range(3):
         client = dial(alarmed.port).log_in()
         client.send("q", b"during")
@@ -154,7 +154,7 @@ def test_an_alarm_stores_nothing_of_short_connections(alarmed, dial):
 
 
 @plain_sockets
-def test_a_client_that_leaves_during_an_alarm_frees_its_place(alarmed, dial):
+def test_blocked_publisher_that_disconnects_during_an_alarm_is_removed(alarmed, dial):
     client = dial(alarmed.port).log_in()
     assert alarmed.put("vhost-limits/%2F/max-connections", {"value": 1})[0] < 300
     client.send("q", b"during")
@@ -164,7 +164,7 @@ def test_a_client_that_leaves_during_an_alarm_frees_its_place(alarmed, dial):
 
 @pytest.mark.parametrize(
     "protocol", [each for each in PROTOCOLS if each.name in ("amqp10", "stomp", "mqtt")], ids=lambda each: each.name)
-def test_a_consumer_that_has_published_goes_on_during_an_alarm(alarmed, dial):
+def test_client_with_a_blocked_publish_keeps_consuming_during_an_alarm(alarmed, dial):
     client = dial(alarmed.port).log_in()
     client.subscribe("q", prefetch=1)
     client.send("q", b"status")
@@ -175,7 +175,7 @@ def test_a_consumer_that_has_published_goes_on_during_an_alarm(alarmed, dial):
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS[:1], ids=lambda each: each.name)
-def test_other_channels_go_on_during_an_alarm(alarmed):
+def test_other_channels_keep_consuming_during_an_alarm(alarmed):
     connection = alarmed.connect()
     publisher, consumer = connection.channel(), connection.channel()
     publisher.basic_publish("", "q", b"status")
@@ -198,7 +198,7 @@ def test_a_stream_reader_gets_credit_during_an_alarm(alarmed, dial):
 
 
 @plain_sockets
-def test_slow_senders_of_large_messages_hold_nobody_up(serve, dial, protocol):
+def test_slow_senders_of_large_messages_do_not_block_other_publishers(serve, dial, protocol):
     server = serve(LIMIT, "stream.frame_max=16777216")
     declare(server, protocol, "q")
 
@@ -206,7 +206,7 @@ def test_slow_senders_of_large_messages_hold_nobody_up(serve, dial, protocol):
         pass
 
     class Throttle:
-        """Passes on the first 300 KB."""
+        """Sends the first 300 KB, and then raises `Interrupted`."""
 
         def __init__(self, stream):
             self.stream, self.left = stream, 300_000
@@ -227,14 +227,14 @@ def test_slow_senders_of_large_messages_hold_nobody_up(serve, dial, protocol):
             client = protocol.client(throttled, None) if protocol.is_mqtt else protocol.client(throttled)
             client.log_in().send("q", bytes(15 * MIB))
     healthy = dial(server.port).log_in()
-    # The node admits a body that has no room only after 30 s.
+    # Stay below the 30 s after which the node admits a body even without free memory.
     healthy.stream.settimeout(15)
     publish(healthy, "q", os.urandom(8 * MIB))
 
 
 @pytest.fixture
 def stalled_queue(warren_cluster, protocol):
-    """Returns a port of a cluster in which the queue `healthy` works, and the only replica of `slow` does not run."""
+    """Returns a node with the queues `healthy` and `slow`. Its `stall` method kills the only replica of `slow`."""
     cluster = warren_cluster(3)
     first, last, port = cluster[0], cluster[2], free_port()
     first.kill()
@@ -268,7 +268,7 @@ def test_a_stalled_queue_delays_only_its_own_links(stalled_queue, dial, size, co
 
 @pytest.mark.parametrize(
     "protocol", [each for each in PROTOCOLS if each.name in ("stomp", "mqtt")], ids=lambda each: each.name)
-def test_a_stalled_queue_delays_no_acknowledgement(stalled_queue, dial):
+def test_stalled_queue_does_not_delay_acknowledgements(stalled_queue, dial):
     client = dial(stalled_queue.port).log_in()
     client.subscribe("healthy", prefetch=1)
     publish(client, "slow", b"first")
@@ -283,7 +283,7 @@ def test_a_stalled_queue_delays_no_acknowledgement(stalled_queue, dial):
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS[:1], ids=lambda each: each.name)
-def test_a_stalled_queue_delays_no_other_channel(stalled_queue):
+def test_stalled_queue_does_not_delay_other_channels(stalled_queue):
     connection = stalled_queue.connect()
     slow, healthy = connection.channel(), connection.channel()
     healthy.confirm_delivery()
@@ -297,7 +297,8 @@ def test_a_stalled_queue_delays_no_other_channel(stalled_queue):
 
 @pytest.mark.parametrize("protocol", PROTOCOLS[:1], ids=lambda each: each.name)
 @pytest.mark.parametrize("scope", ["channel", pytest.param("connection", marks=pytest.mark.long)])
-def test_a_stalled_queue_stops_a_client_that_begins_anew_for_each_message(stalled_queue, dial, scope):
+def test_stalled_queue_blocks_a_publisher_that_reopens_its_channel_or_connection_for_each_message(
+        stalled_queue, dial, scope):
     client = dial(stalled_queue.port).log_in()
     stalled_queue.stall()
     with pytest.raises(TimeoutError):
@@ -311,7 +312,7 @@ def test_a_stalled_queue_stops_a_client_that_begins_anew_for_each_message(stalle
 
 @pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each.name == "mqtt"], ids=lambda each: each.name)
 @pytest.mark.parametrize(("limit", "count"), [(128, 30_000), pytest.param(256, 400_000, marks=pytest.mark.long)])
-def test_the_largest_backlogs_of_clean_sessions_are_given_up(serve, dial, limit, count):
+def test_largest_backlogs_of_clean_sessions_are_dropped_under_memory_pressure(serve, dial, limit, count):
     server = serve(f"vm_memory_high_watermark.absolute={limit}MiB")
     slow = [dial(server.port).log_in() for _ in range(30)]
     for client in slow:
@@ -320,11 +321,11 @@ def test_the_largest_backlogs_of_clean_sessions_are_given_up(serve, dial, limit,
     for _ in range(count // 1000):
         publish(publisher, "t", *[b"xy"] * 1000)
     assert "the node needs their memory" in server.text() and "memory alarm" not in server.text()
-    assert peak(server) < limit * MIB
+    assert peak_bytes(server) < limit * MIB
 
 
 @pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each.name == "mqtt"], ids=lambda each: each.name)
-def test_a_backlog_of_few_large_messages_is_given_up_too(serve, dial):
+def test_backlog_of_a_few_large_messages_is_dropped_under_memory_pressure(serve, dial):
     server = serve("vm_memory_high_watermark.absolute=128MiB")
     slow = dial(server.port).log_in()
     slow.subscribe("unused", prefetch=1)
@@ -340,14 +341,14 @@ def test_stream_links_without_credit_do_not_read_ahead(serve, dial, credit):
     assert server.put("queues/%2F/log", {"durable": True, "arguments": {"x-queue-type": "stream"}})[0] == 201
     client, offset = dial(server.port).log_in(), symbol("rabbitmq:stream-offset-spec")
     publish(client, "log", *(os.urandom(50_000) for _ in range(300)))
-    session, before = client.wire.begin(), resident(server)
+    session, before = client.wire.begin(), resident_bytes(server)
     for number in range(200):
         session.receiver("/queues/log", credit=credit, filter={offset: Described(offset, ulong(number))})
-    # The last link's read follows those of the others.
+    # The last link reads after all the others.
     session.receiver("/queues/log", credit=1, filter={offset: Described(offset, ulong(299))})
     for _ in range(200 * credit + 1):
         session.expect("transfer", where=lambda transfer: not transfer.more)
-    assert resident(server) - before < 120 * MIB
+    assert resident_bytes(server) - before < 120 * MIB
 
 
 @pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each.is_amqp10], ids=lambda each: each.name)
@@ -359,8 +360,8 @@ def test_sessions_with_closed_windows_keep_one_copy_of_a_message(serve, dial):
     for _ in range(32):
         sessions.append(wire.begin(window=1))
         sessions[-1].receiver("/queues/log", credit=1)
-    before = resident(server)
+    before = resident_bytes(server)
     publish(dial(server.port).log_in(), "log", os.urandom(15_000_000))
     wire.expect("transfer")
-    wait(lambda: resident(server) - before < 150 * MIB)
-    assert peak(server) < 384 * MIB
+    wait(lambda: resident_bytes(server) - before < 150 * MIB)
+    assert peak_bytes(server) < 384 * MIB

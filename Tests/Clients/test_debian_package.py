@@ -1,4 +1,4 @@
-"""What dpkg does with the package of Cluster/package, on a copy of this machine's files that is gone afterwards."""
+"""Installs, upgrades and removes the package from Cluster/package, in a temporary overlay of this machine's files."""
 import os
 import re
 import shutil
@@ -21,7 +21,7 @@ case "$*" in
 esac
 """
 
-# Takes the place of the executable, and records how it was started.
+# Replaces the executable, and records how it was started.
 RECORDER = """#!/bin/sh
 /usr/bin/id -un >/tmp/check.user
 /usr/bin/cat /proc/$$/environ >/tmp/check.environ
@@ -39,18 +39,18 @@ def run(*command, **options):
 
 
 class Machine:
-    """This machine's files below another root, where what is written stays in memory. No service runs there."""
+    """An overlay of this machine's root directory, whose writes stay in memory. No service runs in it."""
 
-    def __init__(self, place):
-        self.root = place / "root"
-        layers = place / "layers"
+    def __init__(self, directory):
+        self.root = directory / "root"
+        layers = directory / "layers"
         self.root.mkdir()
         layers.mkdir()
         script = (
             'mount -t tmpfs tmpfs "$1" && mkdir "$1/upper" "$1/work" && '
             'mount -t overlay overlay -o "lowerdir=/,upperdir=$1/upper,workdir=$1/work" "$2" && '
             'mount -t proc proc "$2/proc" && mount -t tmpfs tmpfs "$2/run" && echo ready && exec sleep infinity')
-        # The mounts are this process's own, and end with it.
+        # The mounts belong to this process's namespace, and disappear when the process ends.
         self.holder = subprocess.Popen(
             ["unshare", "--mount", "sh", "-c", script, "sh", layers, self.root], stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL, text=True)
@@ -77,14 +77,14 @@ class Machine:
         self.run("sh", "-c", 'rm -f "$1" && cat >"$1" && chmod 755 "$1"', "sh", path, input=text)
 
     def install(self, package):
-        """Installs a file of the real machine; what dpkg and the package say."""
+        """Installs a package file from the host, and returns the output of dpkg and the maintainer scripts."""
         with open(package, "rb") as file:
             subprocess.run(self.command("sh", "-c", "cat >/warren.deb"), check=True, stdin=file)
         quietly = {"DEBIAN_FRONTEND": "noninteractive"}
         return self.run("dpkg", "--install", "--force-confdef", "/warren.deb", env=quietly)
 
     def asked(self):
-        """What the service manager was told since the last time."""
+        """Returns the actions that systemctl was asked to perform on the service since the previous call."""
         text = self.run("sh", "-c", "cat /run/asked 2>/dev/null; rm -f /run/asked")
         return re.findall(r"\b(start|stop|restart|try-restart) warren\.service", text)
 
@@ -116,25 +116,25 @@ def machine(tmp_path):
 @pytest.fixture(scope="module")
 def packages(tmp_path_factory):
     """The package of this release, and a small one with a later release's number."""
-    place = tmp_path_factory.mktemp("packages")
+    directory = tmp_path_factory.mktemp("packages")
     # Even the fastest level of xz takes seconds at every installation.
     quick = {"DPKG_DEB_COMPRESSOR_TYPE": "none"}
-    first, second, tree = place / "first.deb", place / "second.deb", place / "tree"
+    first, second, tree = directory / "first.deb", directory / "second.deb", directory / "tree"
     # A release build leaves this record beside its executable.
-    (place / "warren").symlink_to(os.path.abspath(BINARY))
-    (place / "warren.built-using").write_text(BUILT_USING + "\n")
-    done = run(ROOT / "Cluster/package", first, env={"WARREN_BINARY": str(place / "warren")} | quick)
+    (directory / "warren").symlink_to(os.path.abspath(BINARY))
+    (directory / "warren.built-using").write_text(BUILT_USING + "\n")
+    done = run(ROOT / "Cluster/package", first, env={"WARREN_BINARY": str(directory / "warren")} | quick)
     assert done.returncode == 0, done.stderr
     assert done.stdout.strip() == str(first)
     assert run("dpkg-deb", "--raw-extract", first, tree).returncode == 0
     # The time of an installation grows with the package's size, and its scripts need neither of these.
     (tree / "usr/bin/warren-simulator").unlink()
     assert run("strip", tree / "usr/bin/warren").returncode == 0
-    assert run("dpkg-deb", "-Znone", "--build", tree, place / "small.deb").returncode == 0
+    assert run("dpkg-deb", "-Znone", "--build", tree, directory / "small.deb").returncode == 0
     control = tree / "DEBIAN/control"
     control.write_text(re.sub("^Version: .*", "Version: 99.0", control.read_text(), flags=re.MULTILINE))
-    (place / "release").write_bytes(b"99.0".ljust(64, b"\0"))
-    done = run("objcopy", "--update-section", f".warren.release={place}/release", tree / "usr/bin/warren")
+    (directory / "release").write_bytes(b"99.0".ljust(64, b"\0"))
+    done = run("objcopy", "--update-section", f".warren.release={directory}/release", tree / "usr/bin/warren")
     assert done.returncode == 0, done.stderr
     assert run("dpkg-deb", "-Znone", "--build", tree, second).returncode == 0
     return first, second
@@ -146,7 +146,7 @@ def small_package(packages):
     return packages[0].with_name("small.deb")
 
 
-def test_the_package_says_what_it_has_and_needs(packages):
+def test_package_has_its_version_dependencies_and_files(packages):
     def field(name):
         return run("dpkg-deb", "--field", packages[0], name).stdout.strip()
 
@@ -180,7 +180,7 @@ def test_the_copyright_file_covers_warren_itself(packages):
     assert not list(ROOT.glob("LICEN[CS]E*")) + list(ROOT.glob("COPYING*")) or "has no licence" not in text
 
 
-def test_messages_outlive_upgrade_removal_and_purge(packages, machine):
+def test_messages_survive_upgrade_removal_and_purge(packages, machine):
     first, second = packages
     machine.install(first)
     assert machine.asked() == ["start"]
@@ -190,14 +190,14 @@ def test_messages_outlive_upgrade_removal_and_purge(packages, machine):
 
     start = re.search(r"^ExecStart=(.*)", machine.run("cat", "/usr/lib/systemd/system/warren.service"), re.MULTILINE)
     ports = [free_port() for _ in range(3)]
-    # The rest is what the package has.
+    # All other settings come from the package.
     options = [
         f"--set=listeners.tcp.default=127.0.0.1:{ports[0]}", "--set=management.tcp.ip=127.0.0.1",
         f"--set=management.tcp.port={ports[1]}",
         f"--set=cluster_formation.classic_config.nodes.1=warren-1@127.0.0.1:{ports[2]}"]
 
-    def served(*command):
-        """What a command says while the node runs."""
+    def run_with_node(*command):
+        """Starts the node, runs the commands against it, and returns their output."""
         user = ["setpriv", "--reuid=warren", "--regid=warren", "--init-groups"]
         node = subprocess.Popen(
             machine.command(*user, *start[1].split(), *options),
@@ -213,26 +213,26 @@ def test_messages_outlive_upgrade_removal_and_purge(packages, machine):
             node.terminate()
             assert node.wait(60) == 0
 
-    served(["queue", "declare", "kept"], ["exchange", "publish", "", "kept", "--payload=hello"])
+    run_with_node(["queue", "declare", "kept"], ["exchange", "publish", "", "kept", "--payload=hello"])
     machine.install(second)
     assert machine.run("warren", "--version") == "99.0\n"
-    assert "hello" in served(["queue", "peek", "kept"])[0]
+    assert "hello" in run_with_node(["queue", "peek", "kept"])[0]
 
     machine.asked()
     machine.run("dpkg", "--remove", "warren")
     assert machine.asked() == ["stop"]
     machine.run("test", "-s", "/etc/warren/warren.conf")
-    said = machine.run("dpkg", "--purge", "warren")
-    assert "the messages and the user 'warren' were kept" in said and "/var/lib/warren" in said
+    output = machine.run("dpkg", "--purge", "warren")
+    assert "the messages and the user 'warren' were kept" in output and "/var/lib/warren" in output
     machine.run("test", "!", "-e", "/etc/warren")
     machine.run("test", "!", "-e", "/var/log/warren")
 
     machine.install(first)
     assert machine.asked() == ["start"]
-    assert "hello" in served(["queue", "peek", "kept"])[0]
+    assert "hello" in run_with_node(["queue", "peek", "kept"])[0]
 
 
-def test_an_upgrade_restarts_a_node_only_where_it_is_alone(small_package, packages, machine):
+def test_upgrade_restarts_only_a_single_node_with_a_valid_configuration(small_package, packages, machine):
     first, second = small_package, packages[1]
     machine.install(first)
     machine.write("/run/active", "")
@@ -246,39 +246,39 @@ def test_an_upgrade_restarts_a_node_only_where_it_is_alone(small_package, packag
     assert machine.asked() == []
 
     machine.write("/etc/warren/conf.d/wrong.conf", "no.such.key = 1\n")
-    said = machine.install(second)
-    assert "rejects the configuration" in said and "no.such.key" in said
+    output = machine.install(second)
+    assert "rejects the configuration" in output and "no.such.key" in output
     assert machine.asked() == []
 
 
-def test_an_upgrade_restarts_no_member_however_its_cluster_was_formed(small_package, machine, node):
-    def requests_with(variables):
+def test_upgrade_does_not_restart_a_cluster_member_however_the_cluster_was_formed(small_package, machine, node):
+    def service_actions_with(variables):
         assert "rejects the configuration" not in machine.configure_beside_service(variables)
         return machine.asked()
 
     machine.install(small_package)
     secret = {"WARREN_CLUSTER_SECRET": "s" * 32, "WARREN_MANAGEMENT_TCP_PORT": str(free_port())}
-    assert requests_with(secret | {
+    assert service_actions_with(secret | {
         "WARREN_CLUSTER_FORMATION_PEER_DISCOVERY_BACKEND": "dns", "WARREN_CLUSTER_FORMATION_DNS_HOSTNAME": "localhost",
         "WARREN_CLUSTER_FORMATION_TARGET_CLUSTER_SIZE_HINT": "3", "WARREN_CLUSTER_ALLOW_UNENCRYPTED": "true"}) == []
     # Other nodes may have joined a node that does not answer.
-    assert requests_with(secret) == []
+    assert service_actions_with(secret) == []
 
     members = "cluster_formation.classic_config.nodes"
     settings = [f"cluster.secret={'s' * 32}", f"{members}.1=warren@127.0.0.1:{free_port()}"]
-    founder = secret | {"WARREN_MANAGEMENT_TCP_PORT": str(node(*settings).http)}
-    assert requests_with(founder) == ["try-restart"]
+    initial_member = secret | {"WARREN_MANAGEMENT_TCP_PORT": str(node(*settings).http)}
+    assert service_actions_with(initial_member) == ["try-restart"]
     (machine.root.parent / "joiner").mkdir()
     joiner = Node(
         machine.root.parent / "joiner", *settings, "node.name=joiner", f"{members}.2=joiner@127.0.0.1:{free_port()}")
     try:
-        assert requests_with(founder) == []
+        assert service_actions_with(initial_member) == []
     finally:
         joiner.stop()
-    assert requests_with(founder) == []
+    assert service_actions_with(initial_member) == []
 
 
-def test_the_check_of_an_upgrade_gets_only_the_settings_of_the_service(small_package, machine):
+def test_configuration_check_of_an_upgrade_gets_only_the_service_settings(small_package, machine):
     machine.install(small_package)
     machine.write("/usr/bin/warren", RECORDER)
     settings = {
@@ -293,7 +293,7 @@ def test_the_check_of_an_upgrade_gets_only_the_settings_of_the_service(small_pac
     for set_by_the_shell in ["PWD", "OLDPWD", "SHLVL", "_"]:
         received.pop(set_by_the_shell, None)
     assert received == settings | {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
-    # In the administrator's session it could use the administrator's terminal.
+    # In the administrator's session, the check could use the administrator's terminal.
     assert int(machine.run("cat", "/tmp/check.session")) != os.getsid(0)
     assert machine.asked() == ["try-restart"]
 
@@ -311,14 +311,14 @@ def test_an_upgrade_notices_a_file_that_the_service_cannot_read(small_package, m
     assert machine.asked() == ["try-restart"]
 
     machine.run("chmod", "600", "/etc/warren/secret")
-    said = machine.configure_beside_service(variables)
-    assert "rejects the configuration" in said and "/etc/warren/secret" in said
+    output = machine.configure_beside_service(variables)
+    assert "rejects the configuration" in output and "/etc/warren/secret" in output
     assert machine.asked() == []
 
 
 def test_an_upgrade_prints_no_control_characters_from_the_service(small_package, machine):
     machine.install(small_package)
     # The second sequence is plain text, which the `echo` of dash would turn into an escape character.
-    said = machine.configure_beside_service({"WARREN_HEARTBEAT": "bold\x1b[1m \\033[1m \x9b1m"})
-    assert "rejects the configuration" in said and "bold" in said
-    assert re.fullmatch(r"[ -~\n]*", said), repr(said)
+    output = machine.configure_beside_service({"WARREN_HEARTBEAT": "bold\x1b[1m \\033[1m \x9b1m"})
+    assert "rejects the configuration" in output and "bold" in output
+    assert re.fullmatch(r"[ -~\n]*", output), repr(output)

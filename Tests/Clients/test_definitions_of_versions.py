@@ -1,6 +1,6 @@
-"""Definitions as the versions of RabbitMQ write them, with federation, shovels and unsupported items.
+"""Definitions exported by several RabbitMQ versions, with federation, shovels and unsupported items.
 
-The links that can run name virtual hosts that do not exist, so that they connect to nothing.
+The runnable links refer to virtual hosts that do not exist, so they never connect.
 """
 import json
 import pathlib
@@ -13,7 +13,7 @@ from local_cluster import http_port
 from single import BINARY
 
 FILES = pathlib.Path(__file__).with_name("definitions")
-# What cannot be taken of `3.13.json`.
+# The errors for the unsupported items of `3.13.json`.
 REFUSED = [
     "user 'audit': password_hash is not a base64-encoded salt and digest for our_bcrypt",
     "exchange 'selected' in vhost 'shop': unknown exchange type 'x-jms-topic'",
@@ -23,7 +23,7 @@ REFUSED = [
 
 @pytest.fixture
 def api(management):
-    """The management API of the first node; what the files bring goes at the end."""
+    """The management API of the first node. The imported objects are deleted after the test."""
     api = management(1)
     yield api
     api.delete("vhosts/shop")
@@ -48,30 +48,30 @@ def by_name(items):
 @pytest.mark.parametrize("version, key, exchange", [
     ("3.0", "order.1", "fed.events"), ("3.6", "", "by-customer"), ("3.8", "order.1", "events"),
     ("4.3", "order.1", "events")])
-def test_a_file_comes_in_and_goes_out(api, connect, version, key, exchange):
+def test_definitions_survive_import_and_export(api, connect, version, key, exchange):
     document = read(version)
     assert api.ask("POST", "definitions", document) == (204, None)
-    written = api.get("definitions")
+    exported = api.get("definitions")
     for parameter in document["parameters"]:
         if parameter["component"] != "operator_policy":
-            assert parameter in written["parameters"]
-    assert {policy["name"] for policy in items(written, "policies")} == {
+            assert parameter in exported["parameters"]
+    assert {policy["name"] for policy in items(exported, "policies")} == {
         policy["name"] for policy in document["policies"]}
     credentials = pika.PlainCredentials("orders", "for orders")
     channel = connect(1, virtual_host="shop", credentials=credentials).channel()
     channel.confirm_delivery()
     channel.basic_publish(exchange, key, b"1", mandatory=True)
     assert [body for _, _, body in take(channel, "orders", 1)] == [b"1"]
-    # The same again, and in an empty cluster.
-    assert api.ask("POST", "definitions", written) == (204, None)
-    assert api.get("definitions") == written
+    # Importing the export changes nothing, and it restores the virtual host after a deletion.
+    assert api.ask("POST", "definitions", exported) == (204, None)
+    assert api.get("definitions") == exported
     assert api.delete("vhosts/shop") == 204
     assert items(api.get("definitions"), "parameters") == []
-    assert api.ask("POST", "definitions", written) == (204, None)
-    assert api.get("definitions") == written
+    assert api.ask("POST", "definitions", exported) == (204, None)
+    assert api.get("definitions") == exported
 
 
-def test_what_is_kept_can_be_seen_and_deleted(api):
+def test_imported_shovel_can_be_listed_and_deleted(api):
     assert api.ask("POST", "definitions", read("4.3")) == (204, None)
     shovel, = api.get("parameters/shovel/shop")
     assert shovel == read("4.3")["parameters"][0] == api.get("parameters/shovel/shop/to-archive")
@@ -83,7 +83,7 @@ def test_what_is_kept_can_be_seen_and_deleted(api):
     assert api.get("parameters/shovel") == []
 
 
-def test_all_that_cannot_be_taken_is_named_and_left_out_on_request(api):
+def test_unsupported_items_are_all_reported_and_skipped_on_request(api):
     document = read("3.13")
     status, refusal = api.ask("POST", "definitions", document)
     assert status == 400 and refusal["reason"].startswith("3 items cannot be imported: ")
@@ -96,15 +96,15 @@ def test_all_that_cannot_be_taken_is_named_and_left_out_on_request(api):
     assert all(line.startswith(start) for line, start in zip(report["skipped"], REFUSED, strict=False))
     assert [line.partition(": ")[2] for line in report["skipped"][3:]] == [
         "there is no exchange 'selected' in vhost 'shop'"]
-    written = api.get("definitions")
-    queues = by_name(items(written, "queues"))
+    exported = api.get("definitions")
+    queues = by_name(items(exported, "queues"))
     assert set(queues) == {"orders", "invoices", "log"}
     assert queues["log"]["arguments"] == {"x-queue-type": "stream", "x-max-age": "7D"}
     assert queues["invoices"]["arguments"] == {"x-queue-type": "quorum", "x-delivery-limit": 7}
-    assert [item["name"] for item in items(written, "exchanges")] == ["later"]
-    assert by_name(written["users"])["audit"]["password_hash"] == ""
-    assert by_name(written["vhosts"])["shop"]["tags"] == ["production"]
-    # A password that was given since stays.
+    assert [item["name"] for item in items(exported, "exchanges")] == ["later"]
+    assert by_name(exported["users"])["audit"]["password_hash"] == ""
+    assert by_name(exported["vhosts"])["shop"]["tags"] == ["production"]
+    # Another import keeps a password that was set after the first one.
     assert api.put("users/audit", {"password": "new", "tags": ""}) == 204
     given = api.get("users/audit")["password_hash"]
     assert api.ask("POST", "definitions?skip-unsupported=true", document)[0] == 200
@@ -116,7 +116,7 @@ def warren(*arguments, **options):
     return subprocess.run(command, capture_output=True, timeout=60, check=False, **options)
 
 
-def test_the_command_line_names_what_has_no_effect_and_what_is_left_out(api):
+def test_import_command_reports_ineffective_and_skipped_items(api):
     done = warren(str(FILES / "4.3.json"))
     vhost, = done.stderr.decode().splitlines()
     assert (done.returncode, vhost) == (0, "warren: vhost 'shop': protected_from_deletion has no effect in Warren")
@@ -136,14 +136,14 @@ def test_the_command_line_names_what_has_no_effect_and_what_is_left_out(api):
     lambda text: b"// of mq-1\n" + text.replace("]\n}", "],\n}").encode(),
     lambda text: text.replace('"queues"', '"Queues"').replace('"durable": true', '"Durable": "true"').encode(),
 ], ids=["mark", "utf-16", "crlf", "fence", "comment and comma", "capitals and texts"])
-def test_a_file_may_have_been_through_other_hands(api, change):
+def test_import_accepts_other_encodings_and_lenient_json(api, change):
     text = (FILES / "3.0.json").read_text()
     assert warren("-", input=change(text)).returncode == 0
     queue, = api.get("queues/shop")
     assert queue["durable"] is True and queue["arguments"]["x-message-ttl"] == 60_000
 
 
-def test_a_refusal_names_line_and_column(api):
+def test_invalid_json_is_reported_with_line_and_column(api):
     done = warren("-", input=b'{\n  "queues": [NaN]\n}')
     assert (done.returncode, done.stderr) == (
         1, b"warren: the definitions are not valid JSON: line 2, column 14: 'NaN' is not a JSON value\n")
@@ -153,17 +153,17 @@ def test_a_refusal_names_line_and_column(api):
     (b'{"a": "' + b"x" * (64 << 20) + b'"}', "definitions must not be larger than 67108864 bytes"),
     (b'{"a": ' + b"[" * 1_000_000, "line 1, column 70: objects and lists are nested more than 64 levels deep")],
     ids=["long", "deep"])
-def test_what_is_too_much_is_refused(api, text, reason):
+def test_oversized_or_deeply_nested_definitions_are_refused(api, text, reason):
     done = warren("-", input=text)
     assert done.returncode == 1 and reason in done.stderr.decode()
 
 
-def test_an_item_without_a_name_is_named_by_its_place(api):
+def test_item_without_a_name_is_reported_by_its_position(api):
     status, refusal = api.ask("POST", "definitions", {"queues": [{"name": "a", "vhost": "/"}, {"vhost": "/"}]})
     assert status == 400 and "queue '' in vhost '/' (number 2 of queues): 'name' must be a string" in refusal["reason"]
 
 
-def test_a_node_that_starts_leaves_out_what_cannot_be_taken(node, tmp_path):
+def test_unsupported_items_stop_the_start_unless_skip_unsupported_is_set(node, tmp_path):
     document, path = read("3.13"), tmp_path / "definitions.json"
     document["users"].insert(0, {"name": "guest", "password": "guest", "tags": "administrator"})
     document["vhosts"].append({"name": "/"})

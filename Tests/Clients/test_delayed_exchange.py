@@ -1,4 +1,4 @@
-"""A delayed-message exchange also gives a message to the queues that are bound while it waits."""
+"""A delayed-message exchange also delivers a message to queues that are bound during its delay."""
 import subprocess
 
 import pika
@@ -44,7 +44,7 @@ def await_forwarding(node, vhost):
     wait_for(lambda: is_empty("delayed") and is_empty("parked"), 60)
 
 
-def test_a_subscriber_that_restarts_gets_its_message_and_no_other_gets_it_twice(site, channel):
+def test_resubscribed_queue_gets_the_delayed_message_and_no_queue_gets_it_twice(site, channel):
     temporary = {
         "exclusive": {"exclusive": True}, "auto-delete": {"auto_delete": True, "durable": True},
         "expiring": {"durable": True, "arguments": {"x-expires": HOUR}}}
@@ -72,7 +72,7 @@ def test_a_subscriber_that_restarts_gets_its_message_and_no_other_gets_it_twice(
         assert wait_for(lambda name=name: bodies(channel, name)) == [name.encode() if name in temporary else b"event"]
 
 
-def test_a_message_without_a_target_waits_for_one(site, channel):
+def test_unroutable_delayed_message_reaches_a_queue_that_is_bound_later(site, channel):
     site.put(f"vhost-limits/{site.vhost}/max-queues", {"value": 2})
     site.put(f"policies/{site.vhost}/all", {"pattern": "^amq", "definition": {"max-length": 0}})
     bind(channel, "other", "amq.direct")
@@ -93,7 +93,7 @@ def test_a_message_without_a_target_waits_for_one(site, channel):
 
 
 @pytest.mark.parametrize("options", [{"exclusive": True}, {}])
-def test_a_random_choice_is_not_made_twice(site, channel, options):
+def test_random_exchange_routes_each_delayed_message_only_once(site, channel, options):
     channel.exchange_declare("random", "x-random")
     channel.exchange_bind("random", "later", "k")
     for name in "ab":
@@ -108,7 +108,7 @@ def test_a_random_choice_is_not_made_twice(site, channel, options):
     assert sum(channel.queue_purge(name).method.message_count for name in "ab") == 20
 
 
-def test_a_copy_neither_replaces_a_newer_job_nor_repeats_a_numbered_message(site, channel):
+def test_forwarded_message_neither_replaces_a_newer_job_nor_repeats_a_publishing_id(site, channel):
     job, numbered = {"x-deduplication-header": "a"}, {"x-publisher-name": "p", "x-publishing-id": 7}
     for body, headers in ("old", job), ("cancel", {**job, "x-cancel": True}), ("numbered", numbered):
         schedule(channel, body, headers=headers)
@@ -134,7 +134,7 @@ def test_an_alternate_exchange_neither_prevents_nor_repeats_a_delivery(site, cha
 
 
 @pytest.mark.parametrize("keeps, copies", [(None, 4), (False, 1), ("false", 1)])
-def test_an_argument_decides_whether_returned_messages_are_kept(site, channel, keeps, copies):
+def test_keep_returned_argument_decides_whether_returned_messages_are_kept(site, channel, keeps, copies):
     arguments = {"x-delayed-type": "direct"} | ({} if keeps is None else {"x-delayed-keep-returned": keeps})
     channel.exchange_declare("jobs", "x-delayed-message", durable=True, arguments=arguments)
     schedule(channel, "not mandatory", "jobs")
@@ -160,7 +160,7 @@ def test_a_stream_gets_a_message_only_when_it_is_due(site, channel):
     assert wait_for(lambda: channel.queue_declare("q", passive=True).method.message_count == 2)
 
 
-def test_a_queue_that_is_declared_again_gets_the_copy(site, channel):
+def test_redeclared_queue_gets_the_delayed_message(site, channel):
     bind(channel, "mail")
     bind(channel, "monitor", exclusive=True)
     schedule(channel, "m")
@@ -181,14 +181,14 @@ def test_only_monitoring_users_see_the_delay_queue(site, channel, tag, is_listed
     assert api.get(f"bindings/{site.vhost}") == []
 
 
-def test_durable_queues_need_no_copy(site, channel):
+def test_routing_to_durable_queues_only_does_not_create_the_delay_queue(site, channel):
     bind(channel, "q")
     schedule(channel, "m", delay=HOUR)
     assert [queue["name"] for queue in site.cluster[0].get(f"queues/{site.vhost}")] == ["q"]
     assert channel.queue_purge("q").method.message_count == 1
 
 
-def test_the_delay_queue_is_closed_to_clients(site, channel):
+def test_clients_cannot_modify_the_delay_queue(site, channel):
     schedule(channel, "m", delay=HOUR)
     with pytest.raises(pika.exceptions.UnroutableError):
         channel.basic_publish("", DELAY_QUEUE, "forged", mandatory=True)

@@ -1,4 +1,4 @@
-"""Peer discovery by DNS. Each node has a DNS server of its own, so the nodes can get different answers."""
+"""Peer discovery by DNS. Each node has its own DNS server, so the nodes can get different answers."""
 import base64
 import json
 import os
@@ -36,7 +36,7 @@ class Cluster:
         return 25672 + (node if self.kind == SRV else 0)
 
     def show(self, nodes, to=(1, 2, 3, 4)):
-        """Sets which nodes DNS lists. With None, DNS does not answer."""
+        """Sets which nodes the DNS servers of the nodes `to` list. With None, those servers do not answer."""
         family = socket.AF_INET6 if self.kind == AAAA else socket.AF_INET
         addresses = {node: socket.inet_pton(family, self.host(node)) for node in nodes or []}
         records = {(NAME, self.kind): list(addresses.values())}
@@ -118,12 +118,12 @@ def nodes(tmp_path):
 
 @pytest.mark.parametrize("seed", range(ROUNDS))
 def test_three_nodes_form_one_cluster_in_any_order(nodes, seed):
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     nodes.kind = [A, SRV, AAAA][seed % 3]
-    order = chance.sample([1, 2, 3], 3)
+    order = rng.sample([1, 2, 3], 3)
     for node in order:
         # At first, each node finds only itself, or a list that is too short, too long or wrong.
-        nodes.show(chance.choice([[], [node], order[:2], [1, 2, 3, 4], [*order[1:], 4]]), to=[node])
+        nodes.show(rng.choice([[], [node], order[:2], [1, 2, 3, 4], [*order[1:], 4]]), to=[node])
         nodes.start(node)
         nodes.await_log(node, "peer discovery is waiting")
     nodes.show(order, to=order[:2])
@@ -154,7 +154,7 @@ def test_a_cluster_restarts_and_grows(nodes):
 
 
 @pytest.mark.parametrize("moved", [{1, 2, 3}, {2, 3}], ids=["all", "two"])
-def test_running_nodes_follow_addresses_that_dns_shows_late(nodes, moved):
+def test_running_nodes_pick_up_changed_addresses_that_dns_publishes_late(nodes, moved):
     nodes.show([1, 2, 3])
     nodes.start(1, 2, 3)
     nodes.await_one_cluster()
@@ -184,8 +184,8 @@ def test_a_waiting_node_stops_on_request_or_at_the_retry_limit(nodes):
     assert nodes.processes[1].wait(30) == 0
 
 
-def test_a_node_exits_cleanly_while_it_checks_datagrams(nodes):
-    """The thread that authenticates datagrams uses libcrypto until the process is gone."""
+def test_node_exits_cleanly_while_it_authenticates_datagrams(nodes):
+    """The thread that authenticates datagrams uses libcrypto until the process exits."""
     nodes.show([1])
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
         def send_and_poll():

@@ -50,7 +50,7 @@ class Site:
         return self.await_links(lambda link: link["status"] == "running")
 
     def propagated(self):
-        """The keys that downstreams have bound here, each with the hops that it has left."""
+        """Returns the routing keys that downstreams have bound here, each with its remaining hops."""
         bindings = self.broker.get(f"exchanges/{self.vhost}/x/bindings/source")
         return sorted(
             (one["routing_key"], one["arguments"]["x-bound-from"][0]["hops"])
@@ -72,7 +72,7 @@ class Site:
         return self.broker.take("q", count, self.vhost)
 
     def bodies_through(self, last):
-        """Consumes up to and including a body."""
+        """Consumes up to and including the body `last`, and returns all bodies."""
         bodies = []
         with self.channel() as channel:
             channel.basic_qos(prefetch_count=20)
@@ -111,7 +111,7 @@ def clusters(tmp_path_factory):
 
 @pytest.fixture
 def site():
-    """Makes sites, and deletes them afterwards."""
+    """Returns a factory of `Site`s, and deletes their virtual hosts afterwards."""
     sites = []
 
     def make(*arguments, **options):
@@ -133,10 +133,11 @@ def brokers(request, clusters):
     return pair if request.param == "from-rabbitmq" else pair[::-1]
 
 
-def test_an_exchange_follows_its_bindings_through_a_cut_and_a_full_queue(brokers, clusters, site, proxy):
+def test_federated_exchange_propagates_bindings_and_survives_a_disconnect_and_a_full_queue(
+        brokers, clusters, site, proxy):
     up, down = site(brokers[0]), site(brokers[1], "k", arguments=FULL_AT_50)
-    way = proxy(up.broker.amqp)
-    down.federate("exchanges", up.uri(way.port), prefetch_count=10)
+    link_proxy = proxy(up.broker.amqp)
+    down.federate("exchanges", up.uri(link_proxy.port), prefetch_count=10)
     down.await_running()
     up.await_propagated(("k", 1))
     with down.channel() as channel:
@@ -154,20 +155,21 @@ def test_an_exchange_follows_its_bindings_through_a_cut_and_a_full_queue(brokers
 
     up.publish(numbered(0, 100))
     wait_for(lambda: down.depth() >= 50)
-    way.cut()
+    link_proxy.cut()
     up.publish(numbered(100, 200))
-    way.restore()
+    link_proxy.restore()
     bodies = down.collect(numbered(0, 200))
     if brokers == clusters:
         assert bodies == numbered(0, 200)
     wait_for(lambda: len(up.link_objects("exchanges")) == 1)
 
 
-def test_a_queue_pulls_for_its_consumers_through_a_cut_and_a_full_queue(brokers, clusters, site, proxy):
+def test_federated_queue_pulls_for_its_consumers_and_survives_a_disconnect_and_a_full_queue(
+        brokers, clusters, site, proxy):
     up, down = site(brokers[0], "k"), site(brokers[1], arguments=FULL_AT_50)
-    way = proxy(up.broker.amqp)
+    link_proxy = proxy(up.broker.amqp)
     up.publish([b"first"])
-    down.federate("queues", up.uri(way.port), prefetch_count=100)
+    down.federate("queues", up.uri(link_proxy.port), prefetch_count=100)
     down.await_running()
     assert (up.depth(), down.depth()) == (1, 0)
     (method, properties, _), = down.take(1)
@@ -176,12 +178,12 @@ def test_a_queue_pulls_for_its_consumers_through_a_cut_and_a_full_queue(brokers,
     assert (properties.headers["x-original-exchange"], properties.headers["x-original-routing-key"]) == ("x", "k")
 
     up.publish(numbered(0, 400))
-    bodies = down.collect(numbered(0, 400), {10: lambda: (way.cut(), way.restore())})
+    bodies = down.collect(numbered(0, 400), {10: lambda: (link_proxy.cut(), link_proxy.restore())})
     if brokers == clusters:
         assert bodies == numbered(0, 400)
 
 
-def test_the_upstream_queue_lasts_as_long_as_the_definition(clusters, site):
+def test_upstream_queue_is_deleted_with_the_link_unless_cleanup_mode_is_never(clusters, site):
     up, down = site(clusters[0]), site(clusters[1], "k")
     down.federate("exchanges", up.uri(), trust_user_id=True)
     down.await_running()
@@ -190,7 +192,7 @@ def test_the_upstream_queue_lasts_as_long_as_the_definition(clusters, site):
     down.broker.put(f"federation-upstreams/{down.vhost}/up/pause")
     wait_for(lambda: up.link_objects("queues")[0].get("consumers") == 0)
     up.publish([b"waited"], user_id="guest")
-    # Other arguments do not replace the queue.
+    # Changing the upstream's arguments does not replace the queue.
     down.set_upstream(up.uri(), trust_user_id=True, queue_type="classic", max_hops=2)
     down.broker.put(f"federation-upstreams/{down.vhost}/up/resume")
     (_, properties, body), = down.take(1)
@@ -208,19 +210,19 @@ def test_the_upstream_queue_lasts_as_long_as_the_definition(clusters, site):
     assert down.bodies_through(b"kept") == [b"kept"]
 
 
-def test_an_upstream_that_never_ran_deletes_nothing(clusters, site, proxy):
+def test_deleting_an_upstream_that_never_ran_does_not_connect_to_it(clusters, site, proxy):
     """A restored copy of a cluster has such upstreams, and their queues belong to the original."""
     up, down = site(clusters[0]), site(clusters[1], "k")
-    way = proxy(up.broker.amqp)
+    link_proxy = proxy(up.broker.amqp)
     path = f"parameters/federation-upstream/{down.vhost}/up"
-    down.broker.put(path, {"value": {"uri": up.uri(way.port)}, "paused": True})
-    down.federate("exchanges", up.uri(way.port))
+    down.broker.put(path, {"value": {"uri": up.uri(link_proxy.port)}, "paused": True})
+    down.federate("exchanges", up.uri(link_proxy.port))
     down.await_links(lambda link: link["node"] and link["status"] == "paused")
     down.broker.delete(path)
     # The new link starts only when the old one is completely gone.
     down.set_upstream(up.uri())
     down.await_running()
-    assert way.accepted == 0
+    assert link_proxy.accepted == 0
 
 
 def test_messages_and_bindings_stop_at_the_hop_limit(clusters, site):
@@ -240,7 +242,7 @@ def test_messages_and_bindings_stop_at_the_hop_limit(clusters, site):
 
 
 @pytest.mark.parametrize("with_rabbitmq", [pytest.param(False, marks=pytest.mark.long), True])
-def test_a_ring_gives_every_site_one_copy(with_rabbitmq, clusters, site, request):
+def test_ring_of_federated_exchanges_delivers_one_copy_to_each_site(with_rabbitmq, clusters, site, request):
     ring = [site(clusters[0], "k"), site(clusters[1], "k")]
     ring.append(site(request.getfixturevalue("rabbitmq") if with_rabbitmq else clusters[0], "k"))
     for number, down in enumerate(ring):
@@ -251,13 +253,13 @@ def test_a_ring_gives_every_site_one_copy(with_rabbitmq, clusters, site, request
         origin.publish([b"first"])
         for one in ring:
             assert one.bodies_through(b"first") == [b"first"]
-        # A second copy of the first message would come before this one, which takes the same way.
+        # A duplicate of the first message would arrive before this one, which follows the same path.
         ring[ring.index(origin) - 1].publish([b"second"])
         for one in ring:
             assert one.bodies_through(b"second") == [b"second"]
 
 
-def test_clusters_with_equal_names_are_told_apart(clusters, warren_cluster):
+def test_clusters_with_the_same_name_are_distinguished(clusters, warren_cluster):
     chain = [warren_cluster(name="warren")[0] for _ in range(2)] + [clusters[0]]
     sites = [Site(broker, "k", vhost="same") for broker in chain]
     for up, down in itertools.pairwise(sites):
@@ -270,12 +272,12 @@ def test_clusters_with_equal_names_are_told_apart(clusters, warren_cluster):
     clusters[0].delete("vhosts/same")
 
 
-def test_queues_that_federate_each_other_move_a_message_only_to_a_consumer(clusters, site):
+def test_mutually_federated_queues_move_messages_only_towards_a_consumer(clusters, site):
     one, other = site(clusters[0], "k"), site(clusters[1], "k")
     one.federate("queues", other.uri())
     other.federate("queues", one.uri())
     with other.channel() as channel:
-        # A consumer of negative priority is like a link, and creates no demand.
+        # A consumer with negative priority is treated like a link, and creates no demand.
         channel.basic_consume("q", lambda *_: None, arguments={"x-priority": -5})
         one.publish(numbered(0, 100))
         for each in (one, other):
@@ -291,7 +293,7 @@ def test_queues_that_federate_each_other_move_a_message_only_to_a_consumer(clust
 
 
 @pytest.mark.parametrize("kind", ["exchanges", "queues"])
-def test_a_killed_link_node_loses_and_doubles_nothing(kind, clusters, site, warren_cluster):
+def test_killing_the_node_of_a_link_loses_and_duplicates_no_message(kind, clusters, site, warren_cluster):
     cluster = warren_cluster(3)
     wait_for(lambda: all(flag["state"] == "enabled" for flag in cluster[0].get("feature-flags")))
     up, down = site(clusters[0], *["k"] * (kind == "queues")), Site(cluster[0], "k", arguments=FULL_AT_50)
@@ -320,7 +322,7 @@ def test_a_renamed_cluster_keeps_its_upstream_queue(clusters, warren_cluster, si
     assert len(up.link_objects("queues")) == 1
 
 
-def test_a_late_request_of_an_old_connection_does_not_unbind_the_queue(clusters, site):
+def test_late_request_from_an_old_connection_does_not_unbind_the_upstream_queue(clusters, site):
     up, down = site(clusters[0]), site(clusters[1], "k")
     down.federate("exchanges", up.uri())
     down.await_running()
@@ -330,7 +332,7 @@ def test_a_late_request_of_an_old_connection_does_not_unbind_the_queue(clusters,
         down.await_links(lambda link: link["status"] == "paused")
         down.broker.put(f"federation-upstreams/{down.vhost}/up/resume")
         down.await_running()
-    # This is what the second connection has sent.
+    # Replay the cleanup request that the link's second connection sent.
     with up.channel() as channel:
         channel.exchange_delete(first["name"])
     up.publish([b"last"])

@@ -44,7 +44,7 @@ def logs_in(server, *credentials):
 
 
 @adapters
-def test_the_service_decides_logins_and_operations(node, service, protocol, dial):
+def test_http_backend_decides_logins_and_permissions(node, service, protocol, dial):
     port = free_port()
     server = node(*CHAIN, *service.settings, *protocol.listener(port))
     assert server.put("queues/%2F/q", protocol.queue)[0] == 201
@@ -77,7 +77,7 @@ def test_the_service_decides_logins_and_operations(node, service, protocol, dial
 
 
 @pytest.mark.parametrize("method", ["get", "post"])
-def test_requests_have_the_parameters_of_rabbitmq(node, service, method):
+def test_backend_requests_have_the_same_parameters_as_in_rabbitmq(node, service, method):
     server = node(*CHAIN, *service.settings, f"auth_http.http_method={method}")
     assert not logs_in(server, "a&b=c é+", "p%20&username=alice")
     name = "orders & más?"
@@ -106,7 +106,7 @@ def test_requests_have_the_parameters_of_rabbitmq(node, service, method):
         for permission, key in [("read", "a.#"), ("write", "a.b"), ("write", "a.c")]]
 
 
-def test_a_queue_can_get_its_name_from_the_server(node, service):
+def test_server_named_queue_is_authorized_under_its_generated_name(node, service):
     with connect(node(*CHAIN, *service.settings)) as connection:
         arguments = {"x-dead-letter-exchange": "amq.direct"}
         name = connection.channel().queue_declare("", exclusive=True, arguments=arguments).method.queue
@@ -126,8 +126,8 @@ def test_stream_metadata_and_large_super_streams_wait_for_the_service(node, serv
         assert client.request(29, stream_wire.text("wide") + names + names + stream_wire.table({}))[0] == 1
 
 
-def test_a_will_is_published_after_its_permission_has_been_forgotten(node, service):
-    """The large topics push the answer about the will out of the connection's memory."""
+def test_will_is_published_after_its_permission_was_evicted_from_the_cache(node, service):
+    """The long topics evict the will's permission from the connection's cache."""
     port = free_port()
     node(*CHAIN, *service.settings, "auth_http.http_method=post", f"mqtt.listeners.tcp.1=127.0.0.1:{port}")
     watcher, wire = mqtt_wire.MQTT.open(port), mqtt_wire.MQTT.open(port)
@@ -140,7 +140,7 @@ def test_a_will_is_published_after_its_permission_has_been_forgotten(node, servi
         assert watcher.payloads(1) == [b"gone"]
 
 
-def test_the_user_test_names_a_failure_of_the_service(node, service):
+def test_user_test_command_reports_a_backend_failure(node, service):
     server = node(*CHAIN, service.settings[0])
     done = subprocess.run(
         [BINARY, "user", "test", "alice", "--node", f"http://127.0.0.1:{server.http}"], input="secret\n",
@@ -198,7 +198,7 @@ def test_the_cache_remembers_answers_for_the_same_password_only(node, service):
     assert len(service.asked("user")) == 3
 
 
-def test_the_cache_forgets_a_stored_user_who_is_demoted_or_deleted(node):
+def test_cache_drops_an_internal_user_who_is_demoted_or_deleted(node):
     server = node("auth_backends.1=cache", "auth_cache.cache_ttl=600000")
     administrator = {"password": "secret", "tags": "administrator"}
     for change in [("DELETE", "users/alice"), ("PUT", "users/alice", {"password": "secret", "tags": "management"})]:
@@ -208,7 +208,7 @@ def test_the_cache_forgets_a_stored_user_who_is_demoted_or_deleted(node):
         assert api(server, "PUT", "users/another", administrator)[0] == 401
 
 
-def test_an_access_whose_path_is_not_set_is_denied(node, service):
+def test_access_is_denied_if_the_path_for_its_check_is_not_set(node, service):
     server = node(*CHAIN, *service.settings[:2])
     with connect(server) as connection, pytest.raises(pika.exceptions.ChannelClosedByBroker, match="ACCESS_REFUSED"):
         connection.channel().queue_declare("q", durable=True)
@@ -223,7 +223,7 @@ def test_a_cached_login_expires(node, service):
     wait(lambda: not logs_in(server))
 
 
-def test_a_failing_service_refuses_and_the_log_names_the_cause(node, service):
+def test_backend_failure_refuses_logins_and_logs_the_cause(node, service):
     server = node(*CHAIN, *service.settings)
     with connect(server) as connection:
         for fault, cause in [
@@ -239,7 +239,7 @@ def test_a_failing_service_refuses_and_the_log_names_the_cause(node, service):
     assert logs_in(server) and "secret" not in server.text()
 
 
-def test_an_unreachable_service_passes_the_login_on(node):
+def test_unreachable_backend_falls_through_to_the_next_one(node):
     server = node(
         "auth_backends.1=http", "auth_backends.2=internal", f"auth_http.user_path=http://127.0.0.1:{free_port()}/user")
     assert logs_in(server, "guest", "guest") and not logs_in(server)
@@ -275,7 +275,7 @@ def test_the_certificate_of_the_service_is_verified(node, tmp_path_factory, is_t
         assert logs_in(server) == is_trusted == bool(service.requests)
 
 
-def test_the_check_reads_the_files_of_a_backend(tmp_path):
+def test_config_check_reports_a_missing_ca_file_of_a_backend(tmp_path):
     settings = [
         f"data_dir={tmp_path}", "auth_backends.1=http", "auth_http.user_path=https://localhost/user",
         f"auth_http.ssl_options.cacertfile={tmp_path}/missing.pem"]

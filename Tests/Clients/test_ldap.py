@@ -17,7 +17,7 @@ from waiting import wait_for
 
 PATTERN = f"user_dn_pattern=uid=${{username}},{PEOPLE}"
 LOOKUP = ("user_dn_pattern=${username}@example.com", "dn_lookup_attribute=mail", f"dn_lookup_base={BASE}")
-ODD = "a*(b),c+d"
+SPECIAL_NAME = "a*(b),c+d"
 
 
 def account(key):
@@ -33,7 +33,7 @@ def slapd(tmp_path):
 
 @pytest.fixture
 def broker(node, slapd):
-    """Starts a node that asks its own users and then slapd. No test may leave a password in its log."""
+    """Starts a node that tries its internal users and then slapd. Afterwards, asserts that no password was logged."""
     started = []
 
     def start(*settings, chain=("auth_backends.2=ldap",)):
@@ -52,7 +52,7 @@ def connect(server, user, secret=None, vhost="/"):
     return pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", server.amqp, vhost, credentials))
 
 
-def admits(server, user, secret=None, vhost="/"):
+def logs_in(server, user, secret=None, vhost="/"):
     try:
         connect(server, user, secret, vhost).close()
         return True
@@ -60,7 +60,7 @@ def admits(server, user, secret=None, vhost="/"):
         return False
 
 
-def may(server, user, operation):
+def is_allowed(server, user, operation):
     with connect(server, user) as connection:
         channel = confirming(connection)
         try:
@@ -82,25 +82,25 @@ def wait_for_log(server, text):
     wait_for(lambda: text in server.text(), 10, describe=server.text)
 
 
-def test_a_simple_bind_allows_everything_but_gives_no_tag(broker):
+def test_simple_bind_grants_all_permissions_but_no_tags(broker):
     server = broker(PATTERN)
-    assert may(server, "alice", declares("q")) and may(server, "alice", publishes("key"))
+    assert is_allowed(server, "alice", declares("q")) and is_allowed(server, "alice", publishes("key"))
     assert tags(server, "alice") is None
-    assert not admits(server, "alice", password("bob"))
-    assert not admits(server, "nobody")
+    assert not logs_in(server, "alice", password("bob"))
+    assert not logs_in(server, "nobody")
 
 
 def test_an_empty_password_never_binds(broker, slapd):
     server = broker(PATTERN)
-    assert not admits(server, "alice", "")
-    assert admits(server, "bob")
+    assert not logs_in(server, "alice", "")
+    assert logs_in(server, "bob")
     assert "uid=bob" in slapd.log.read_text() and "uid=alice" not in slapd.log.read_text()
 
 
-def test_a_name_is_escaped_in_a_dn(broker):
+def test_user_name_is_escaped_in_the_dn(broker):
     server = broker(PATTERN)
-    assert admits(server, ODD)
-    assert not admits(server, "dave,ou=former", password("dave"))
+    assert logs_in(server, SPECIAL_NAME)
+    assert not logs_in(server, "dave,ou=former", password("dave"))
 
 
 @pytest.mark.parametrize("settings", [
@@ -108,18 +108,18 @@ def test_a_name_is_escaped_in_a_dn(broker):
     ids=["service", "anonymous", "after the bind"])
 def test_a_dn_lookup_must_find_exactly_one_entry(broker, settings):
     server = broker(*LOOKUP, *settings, f'queries.tags=[{{management, {{in_group, "{dn("team")}"}}}}]')
-    assert tags(server, "bob") == tags(server, ODD) == ["management"]
-    assert not admits(server, "bob", password("alice"))
+    assert tags(server, "bob") == tags(server, SPECIAL_NAME) == ["management"]
+    assert not logs_in(server, "bob", password("alice"))
     for name in ("bo*", "*", "bob@example.com)(mail=*", "b\\6fb"):
-        assert not admits(server, name, password("bob"))
-    assert not admits(server, "carol")
+        assert not logs_in(server, name, password("bob"))
+    assert not logs_in(server, "carol")
     wait_for_log(server, "the DN lookup has found 2 entries")
 
 
-def test_a_domain_is_split_off_a_name(broker):
+def test_domain_prefix_is_split_from_the_user_name(broker):
     server = broker(f"user_bind_pattern=uid=${{ad_user}},ou=${{ad_domain}},{BASE}")
-    assert admits(server, "people\\alice", password("alice"))
-    assert not admits(server, "groups\\alice", password("alice"))
+    assert logs_in(server, "people\\alice", password("alice"))
+    assert not logs_in(server, "groups\\alice", password("alice"))
 
 
 @pytest.mark.parametrize("mode", ["use_ssl", "use_starttls"])
@@ -136,15 +136,15 @@ def test_tls_verifies_the_server(broker, slapd, tmp_path, monkeypatch, mode, cas
     port = slapd.tls_port if mode == "use_ssl" else slapd.port
     server = broker(PATTERN, f"{mode}=true", f"port={port}", *settings)
     if case in ("trusted", "unverified"):
-        assert admits(server, "alice") and not admits(server, "alice", "wrong")
+        assert logs_in(server, "alice") and not logs_in(server, "alice", "wrong")
         assert "TLS established" in slapd.log.read_text()
     else:
-        assert not admits(server, "alice")
+        assert not logs_in(server, "alice")
         assert "uid=alice" not in slapd.log.read_text()
         wait_for_log(server, "TLS failed")
 
 
-def test_plain_keys_name_nested_groups(broker):
+def test_group_settings_follow_nested_groups(broker):
     server = broker(
         PATTERN, f"group_lookup_base={GROUPS}", "groups.nested=true", f"groups.tags.administrator={dn('admins')}",
         f"groups.tags.management={dn('everybody')}", f"groups.vhost=cn=vhost-${{vhost}},{GROUPS}",
@@ -152,11 +152,11 @@ def test_plain_keys_name_nested_groups(broker):
     assert server.put("vhosts/private", {})[0] == 201
     assert (tags(server, "alice"), tags(server, "bob")) == (["administrator", "management"], ["management"])
     assert tags(server, "carol") is None
-    assert admits(server, "alice", vhost="private") and not admits(server, "bob", vhost="private")
-    assert admits(server, ODD) and not admits(server, "carol")
-    assert may(server, "alice", declares("q")) and not may(server, "bob", declares("other"))
-    assert may(server, "bob", publishes("key"))
-    assert not may(server, "alice", lambda channel: channel.basic_get("q"))
+    assert logs_in(server, "alice", vhost="private") and not logs_in(server, "bob", vhost="private")
+    assert logs_in(server, SPECIAL_NAME) and not logs_in(server, "carol")
+    assert is_allowed(server, "alice", declares("q")) and not is_allowed(server, "bob", declares("other"))
+    assert is_allowed(server, "bob", publishes("key"))
+    assert not is_allowed(server, "alice", lambda channel: channel.basic_get("q"))
 
 
 def test_queries_decide_tags_virtual_hosts_resources_and_topics(broker):
@@ -170,36 +170,37 @@ def test_queries_decide_tags_virtual_hosts_resources_and_topics(broker):
         f' {{permission, write, {{exists, "{GROUPS}"}}}}]}}.',
         'queries.topic_access={match, {string, "${routing_key}"}, {string, "^${username}[.]"}}.')
     assert (tags(server, "alice"), tags(server, "bob")) == (["administrator", "monitoring"], ["management"])
-    assert not admits(server, "carol")
-    assert may(server, "bob", declares("bob-q")) and not may(server, "bob", declares("alice-q"))
-    assert may(server, "bob", publishes("bob.key")) and not may(server, "bob", publishes("alice.key"))
-    assert not may(server, "bob", lambda channel: channel.basic_get("bob-q"))
-    assert may(server, ODD, declares(f"{ODD}-q")) and not may(server, ODD, declares("b,cd-q"))
+    assert not logs_in(server, "carol")
+    assert is_allowed(server, "bob", declares("bob-q")) and not is_allowed(server, "bob", declares("alice-q"))
+    assert is_allowed(server, "bob", publishes("bob.key")) and not is_allowed(server, "bob", publishes("alice.key"))
+    assert not is_allowed(server, "bob", lambda channel: channel.basic_get("bob-q"))
+    assert is_allowed(server, SPECIAL_NAME, declares(f"{SPECIAL_NAME}-q")) and not is_allowed(
+        server, SPECIAL_NAME, declares("b,cd-q"))
 
 
 def test_ldap_authenticates_and_stored_permissions_authorize(broker):
     server = broker(PATTERN, chain=["auth_backends.2.authn=ldap", "auth_backends.2.authz=internal"])
     server.put("users/alice", {"password_hash": "", "tags": "monitoring"})
     server.put("permissions/%2F/alice", {"configure": "^mine", "write": "", "read": ""})
-    assert may(server, "alice", declares("mine")) and not may(server, "alice", declares("other"))
+    assert is_allowed(server, "alice", declares("mine")) and not is_allowed(server, "alice", declares("other"))
     assert tags(server, "alice") == ["monitoring"]
-    assert not admits(server, "alice", "wrong") and not admits(server, "bob")
+    assert not logs_in(server, "alice", "wrong") and not logs_in(server, "bob")
 
 
-def test_a_stopped_server_denies_until_it_is_back(broker, slapd):
+def test_access_is_denied_until_a_stopped_ldap_server_restarts(broker, slapd):
     server = broker(PATTERN, f'queries.resource_access={{in_group, "{dn("admins")}"}}.')
-    assert admits(server, "alice")
-    # The pooled connection is dead afterwards.
+    assert logs_in(server, "alice")
+    # The restart breaks the pooled connection.
     slapd.close()
     slapd.start()
     channel = connect(server, "alice").channel()
     slapd.close()
-    assert not admits(server, "alice")
+    assert not logs_in(server, "alice")
     with pytest.raises((pika.exceptions.ChannelClosedByBroker, pika.exceptions.ConnectionClosedByBroker)):
         declares("q")(channel)
     wait_for_log(server, "Connection refused")
     slapd.start()
-    assert may(server, "alice", declares("q"))
+    assert is_allowed(server, "alice", declares("q"))
 
 
 def test_servers_that_refuse_or_hang_are_skipped(broker, slapd):
@@ -208,12 +209,12 @@ def test_servers_that_refuse_or_hang_are_skipped(broker, slapd):
             PATTERN, "servers.1=127.0.0.2", "servers.2=127.0.0.3", "servers.3=127.0.0.1", "use_ssl=true",
             f"port={slapd.tls_port}", f"ssl_options.cacertfile={slapd.authority}", "ssl_options.verify=verify_peer",
             "timeout=4000")
-        assert admits(server, "alice")
+        assert logs_in(server, "alice")
 
 
 def test_a_wrong_service_password_is_logged_as_the_cause(broker):
     server = broker(*LOOKUP, f"dn_lookup_bind.user_dn={SERVICE}", "dn_lookup_bind.password=secret-of-nobody")
-    assert not admits(server, "alice")
+    assert not logs_in(server, "alice")
     wait_for_log(server, f"the bind as '{SERVICE}' failed: Invalid credentials")
 
 
@@ -230,12 +231,12 @@ def test_only_a_node_that_uses_ldap_needs_the_library(broker, node, tmp_path, mo
 
 def test_a_name_with_stray_spaces_is_refused(broker):
     server = broker(PATTERN)
-    assert [admits(server, name, password("alice")) for name in ("alice", "alice ", " alice")] == [True, False, False]
+    assert [logs_in(server, name, password("alice")) for name in ("alice", "alice ", " alice")] == [True, False, False]
 
 
 def test_a_misspelled_group_is_named_in_the_log(broker):
     server = broker(PATTERN, f"groups.vhost=cn=typo,{GROUPS}", f"groups.tags.monitoring=cn=other-typo,{GROUPS}")
-    assert not admits(server, "alice")
+    assert not logs_in(server, "alice")
     for name in ("typo", "other-typo"):
         wait_for(lambda name=name: f"the group 'cn={name},{GROUPS}' does not exist" in server.text())
 
@@ -249,16 +250,16 @@ def test_the_queries_of_advanced_config_apply(broker, tmp_path, monkeypatch):
             {{tag_queries, [{{monitoring, {{in_group, "{dn("admins")}"}}}}]}}]}}].""")
     monkeypatch.setenv("WARREN_RABBITMQ_DIR", str(tmp_path))
     server = broker(PATTERN)
-    assert not admits(server, "carol")
-    assert may(server, "bob", declares("bob.q")) and not may(server, "bob", declares("bob-q"))
-    assert may(server, "bob", publishes("open")) and not may(server, "bob", publishes("other"))
+    assert not logs_in(server, "carol")
+    assert is_allowed(server, "bob", declares("bob.q")) and not is_allowed(server, "bob", declares("bob-q"))
+    assert is_allowed(server, "bob", publishes("open")) and not is_allowed(server, "bob", publishes("other"))
     assert (tags(server, "alice"), tags(server, "bob")) == (["monitoring"], None)
 
 
-def test_an_attribute_of_a_missing_entry_denies_under_not(broker):
+def test_negated_query_on_a_missing_entry_denies_access(broker):
     query = f"""{{'not', {{equals, "${{user_dn}}", {{attribute, "{dn("typo")}", "member"}}}}}}"""
     server = broker(PATTERN, f"queries.vhost_access={query}")
-    assert not admits(server, "alice")
+    assert not logs_in(server, "alice")
     wait_for_log(server, f"'{dn('typo')}' does not exist")
 
 
@@ -275,7 +276,7 @@ def test_a_changed_password_causes_one_rejected_bind(broker, slapd):
     assert slapd.rejected_binds() == 1
     # A login shows that the password is valid again, as after an account was unlocked.
     slapd.change_password("alice", password("alice"))
-    assert may(server, "alice", publishes("key"))
+    assert is_allowed(server, "alice", publishes("key"))
 
 
 def test_a_silently_dropped_connection_is_replaced(broker, slapd):
@@ -295,9 +296,9 @@ def test_a_silently_dropped_connection_is_replaced(broker, slapd):
         threading.Thread(target=relay.serve_forever, daemon=True).start()
         try:
             server = broker(PATTERN, f"port={relay.server_address[1]}")
-            assert admits(server, "alice")
+            assert logs_in(server, "alice")
             known.clear()
-            assert all(admits(server, "alice") for _ in range(5))
+            assert all(logs_in(server, "alice") for _ in range(5))
             assert len(known) < 5, "working connections are reused"
         finally:
             relay.shutdown()

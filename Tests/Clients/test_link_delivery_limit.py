@@ -1,4 +1,4 @@
-"""A link whose target is stalled does not use up the delivery limit of its source."""
+"""A link whose target is stalled does not use up the delivery limit of its source queue."""
 import contextlib
 
 import pika
@@ -30,8 +30,8 @@ def full_queue(warren, queue):
     warren.delete(f"policies/%2F/{queue}")
 
 
-def outlast_timeouts(source, queue, arguments, count):
-    """Waits until the broker has ended this many consumers of another queue, one after the other."""
+def wait_for_consumer_timeouts(source, queue, arguments, count):
+    """Waits until the broker has timed out `count` consumers of `queue`, one after the other."""
     source.declare(queue, arguments)
     source.publish(queue, numbered(0, count))
     for _ in range(count):
@@ -55,7 +55,7 @@ def test_consumer_timeouts_drop_nothing_while_the_target_is_full(request, warren
         with full_queue(warren, moved):
             shovel = stack.enter_context(Shovel(warren, name, source.uri(), dest_queue=moved, **end))
             shovel.wait_until(detailed_state="refused")
-            outlast_timeouts(source, f"{name}-clock", timeout, 4)
+            wait_for_consumer_timeouts(source, f"{name}-clock", timeout, 4)
         wait_for(lambda: warren.depth(moved) >= 21, describe=lambda: (warren.depth(moved), shovel.status()))
         assert len(collect(warren, moved, numbered(0, 20))) <= 22
 
@@ -93,7 +93,8 @@ def test_lost_connections_drop_nothing_while_the_target_takes_few_messages(warre
 
 
 @pytest.mark.parametrize(("origin", "protocol"), [("rabbitmq", "amqp091"), ("warren", "amqp10")])
-def test_a_link_forwards_the_messages_whose_last_delivery_it_had(request, warren, proxy, name, origin, protocol):
+def test_link_forwards_messages_that_reached_their_delivery_limit_while_it_held_them(
+        request, warren, proxy, name, origin, protocol):
     source, moved = request.getfixturevalue(origin), f"{name}-moved"
     link = proxy(source.amqp)
     source.declare(name, {"x-delivery-limit": 1} | ({"x-delivery-limit-action": "drop"} if source is warren else {}))
@@ -118,15 +119,15 @@ def test_a_link_forwards_the_messages_whose_last_delivery_it_had(request, warren
 @pytest.mark.parametrize(("origin", "protocol", "ending"), [
     ("warren", "amqp10", "cut"), ("warren", "amqp10", "pause"),
     pytest.param("rabbitmq", "amqp091", "pause", marks=LONG), pytest.param("rabbitmq", "amqp10", "pause", marks=LONG)])
-def test_the_end_of_a_link_is_no_failed_delivery(request, warren, proxy, name, origin, protocol, ending):
+def test_stopping_a_link_does_not_count_as_a_failed_delivery(request, warren, proxy, name, origin, protocol, ending):
     source, moved = request.getfixturevalue(origin), f"{name}-moved"
     # Earlier versions of RabbitMQ count every requeue, and have AMQP 1.0 only as a plugin.
-    counts = source is not warren and source.get("overview")["rabbitmq_version"] < "4.3"
-    if counts and protocol == "amqp10":
+    counts_requeues = source is not warren and source.get("overview")["rabbitmq_version"] < "4.3"
+    if counts_requeues and protocol == "amqp10":
         pytest.skip("AMQP 1.0 needs RabbitMQ 4")
     link = proxy(source.amqp)
     drop = {"x-delivery-limit-action": "drop"} if source is warren else {}
-    source.declare(name, {"x-delivery-limit": int(counts)} | drop)
+    source.declare(name, {"x-delivery-limit": int(counts_requeues)} | drop)
     source.publish(name, numbered(0, 10))
     end = {"src_queue": name} if protocol == "amqp091" else {
         "src_protocol": protocol, "src_address": queue_address(name)}

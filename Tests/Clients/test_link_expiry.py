@@ -15,7 +15,7 @@ def source(request):
     return request.getfixturevalue(request.param)
 
 
-def outlast(source, name, queue, kind="quorum"):
+def wait_past_expiry(source, name, queue, kind="quorum"):
     """Gives a queue a short expiry, and waits until two unused queues have expired one after the other."""
     policy = {"pattern": f"^{queue}$|^{name}-unused$", "apply-to": "queues", "definition": {"expires": EXPIRY}}
     source.put(f"policies/%2F/{name}", policy)
@@ -35,18 +35,19 @@ def link_queue(source, name):
     pytest.param("rabbitmq", "classic", "amqp091", marks=LONG),
     ("warren", "quorum", "amqp091"),
     pytest.param("warren", "quorum", "amqp10", marks=LONG)])
-def test_a_queue_outlasts_an_absent_target(request, warren, proxy, name, origin, kind, protocol):
-    source, away = request.getfixturevalue(origin), proxy(warren.amqp)
-    away.cut()
+def test_source_queue_does_not_expire_while_the_target_is_unreachable(
+        request, warren, proxy, name, origin, kind, protocol):
+    source, target = request.getfixturevalue(origin), proxy(warren.amqp)
+    target.cut()
     # A single failed delivery would drop a message.
     source.declare(name, {"x-queue-type": kind} | ({"x-delivery-limit": 0} if kind == "quorum" else {}))
     source.publish(name, numbered(0, 100))
     end = {"src_queue": name} if protocol == "amqp091" else {
         "src_protocol": protocol, "src_address": queue_address(name)}
-    with Shovel(warren, name, source.uri(), warren.uri(port=away.port), dest_queue=f"{name}-moved", **end) as shovel:
+    with Shovel(warren, name, source.uri(), warren.uri(port=target.port), dest_queue=f"{name}-moved", **end) as shovel:
         shovel.wait_until(state="terminated")
-        outlast(source, name, name, kind)
-        away.restore()
+        wait_past_expiry(source, name, name, kind)
+        target.restore()
         shovel.wait_until(state="running")
         moved = warren.take(f"{name}-moved", 100, seconds=5)
     assert [body for _, _, body in moved] == numbered(0, 100)
@@ -54,25 +55,25 @@ def test_a_queue_outlasts_an_absent_target(request, warren, proxy, name, origin,
 
 
 @LONG
-def test_the_queue_of_an_exchange_outlasts_an_absent_target(warren, proxy, name):
-    away = proxy(warren.amqp)
-    away.cut()
+def test_queue_of_an_exchange_shovel_does_not_expire_while_the_target_is_unreachable(warren, proxy, name):
+    target = proxy(warren.amqp)
+    target.cut()
     with Shovel(
-            warren, name, target=warren.uri(port=away.port), src_exchange="amq.direct", src_exchange_key=name,
+            warren, name, target=warren.uri(port=target.port), src_exchange="amq.direct", src_exchange_key=name,
             dest_queue=name) as shovel:
         queue = link_queue(warren, name)
         wait_for(lambda: len(warren.get(f"queues/%2F/{quote(queue)}/bindings")) == 2)
         warren.publish(name, numbered(0, 50), "amq.direct")
-        outlast(warren, name, queue)
+        wait_past_expiry(warren, name, queue)
         warren.publish(name, numbered(50, 100), "amq.direct")
-        away.restore()
+        target.restore()
         shovel.wait_until(state="running")
         assert bodies(warren, name, 100) == numbered(0, 100)
 
 
 @LONG
 @pytest.mark.parametrize("kind", ["exchanges", "queues"])
-def test_an_upstream_queue_outlasts_an_alarm_of_the_downstream(source, warren_cluster, name, kind):
+def test_upstream_queue_does_not_expire_during_a_downstream_alarm(source, warren_cluster, name, kind):
     downstream = warren_cluster(1, "disk_free_limit.absolute=1000000GB", name="downstream")[0]
     downstream.declare(name)
     with downstream.channel() as channel:
@@ -85,7 +86,7 @@ def test_an_upstream_queue_outlasts_an_alarm_of_the_downstream(source, warren_cl
         wait_for(lambda: [one for one in downstream.get("federation-links") if one["status"] == "running"])
         queue = link_queue(source, name)
         source.publish(name, numbered(0, 100), name if kind == "exchanges" else "")
-        outlast(source, name, queue)
+        wait_past_expiry(source, name, queue)
     downstream.kill()
     downstream.command = downstream.command[:-2]
     downstream.start()
@@ -94,27 +95,27 @@ def test_an_upstream_queue_outlasts_an_alarm_of_the_downstream(source, warren_cl
 
 @LONG
 def test_a_waiting_shovel_yields_to_a_single_active_consumer(warren, rabbitmq, proxy, name):
-    away = proxy(warren.amqp)
-    away.cut()
+    target = proxy(warren.amqp)
+    target.cut()
     rabbitmq.declare(name, {"x-single-active-consumer": True})
     rabbitmq.publish(name, [b"for the application"])
-    with Shovel(warren, name, rabbitmq.uri(), warren.uri(port=away.port), src_queue=name, dest_queue=name):
+    with Shovel(warren, name, rabbitmq.uri(), warren.uri(port=target.port), src_queue=name, dest_queue=name):
         wait_for(lambda: rabbitmq.get(f"queues/%2F/{name}").get("consumers") == 1)
         assert bodies(rabbitmq, name, 1) == [b"for the application"]
 
 
 @LONG
 @pytest.mark.parametrize("configure", [".*", "^$"])
-def test_a_waiting_shovel_leaves_an_auto_delete_queue(warren, rabbitmq, proxy, name, configure):
+def test_waiting_shovel_does_not_trigger_auto_delete(warren, rabbitmq, proxy, name, configure):
     rabbitmq.put(f"users/{name}", {"password": "secret", "tags": ""})
     rabbitmq.put(f"permissions/%2F/{name}", {"configure": configure, "write": "^$", "read": ".*"})
-    away = proxy(warren.amqp)
-    away.cut()
+    target = proxy(warren.amqp)
+    target.cut()
     rabbitmq.put(f"queues/%2F/{name}", {"durable": True, "auto_delete": True})
     rabbitmq.publish(name, numbered(0, 10))
     control = f"{name}-control"
     rabbitmq.declare(control, {"x-queue-type": "quorum"})
-    ends = rabbitmq.uri(login=f"{name}:secret"), warren.uri(port=away.port)
+    ends = rabbitmq.uri(login=f"{name}:secret"), warren.uri(port=target.port)
     with Shovel(warren, name, *ends, src_queue=name, dest_queue=name), Shovel(
             warren, control, *ends, src_queue=control, dest_queue=name):
         wait_for(lambda: rabbitmq.get(f"queues/%2F/{control}").get("consumers") == 1)
@@ -123,18 +124,18 @@ def test_a_waiting_shovel_leaves_an_auto_delete_queue(warren, rabbitmq, proxy, n
 
 
 @LONG
-def test_a_waiting_shovel_leaves_an_auto_delete_queue_of_rabbitmq_3_8(warren, rabbitmq, proxy, name):
+def test_waiting_shovel_does_not_trigger_auto_delete_on_rabbitmq_3_8(warren, rabbitmq, proxy, name):
     rabbitmq.put(f"users/{name}", {"password": "secret", "tags": ""})
     rabbitmq.put(f"permissions/%2F/{name}", {"configure": "^$", "write": "^$", "read": ".*"})
     rabbitmq.put(f"queues/%2F/{name}", {"durable": True, "auto_delete": True})
     rabbitmq.publish(name, numbered(0, 10))
-    old, away = proxy(rabbitmq.amqp), proxy(warren.amqp)
-    away.cut()
+    old, target = proxy(rabbitmq.amqp), proxy(warren.amqp)
+    target.cut()
     # The proxy imitates that version, which ignores a consumer's offset.
     version = rabbitmq.get("overview")["rabbitmq_version"].encode()
     old.rewrite = lambda data: data.replace(version, b"3.8.".ljust(len(version), b"1")).replace(
         b"x-stream-offset", b"x-unknown-field")
-    ends = rabbitmq.uri(port=old.port, login=f"{name}:secret"), warren.uri(port=away.port)
+    ends = rabbitmq.uri(port=old.port, login=f"{name}:secret"), warren.uri(port=target.port)
     with Shovel(warren, name, *ends, src_queue=name, dest_queue=name) as shovel:
         wait_for(lambda: "configure permission" in shovel.status().get("reason", "") or rabbitmq.depth(name) is None)
     assert rabbitmq.depth(name) == 10

@@ -19,8 +19,8 @@ ALL = {"configure": ".*", "write": ".*", "read": ".*"}
 SECRET = "s3cr3t-password"
 
 
-class Host:
-    """A virtual host of the test's own."""
+class VirtualHost:
+    """A virtual host that is created for one test."""
 
     def __init__(self, api, name=None):
         self.api, self.name = api, name or "links-" + uuid.uuid4().hex[:8]
@@ -40,7 +40,7 @@ class Host:
         return self.api.put(self.path(name, component), {"value": value, **others})
 
     def shovel(self, name, **expected):
-        """Waits until the shovel's status has these members, and returns it."""
+        """Waits until the shovel's status has the `expected` fields, and returns the status."""
         return self.api.wait(lambda: next(
             (one for one in self.api.get(f"shovels/{self.name}")
              if one["name"] == name and expected.items() <= one.items()), None))
@@ -71,7 +71,7 @@ def hosts(management):
     made = []
 
     def make(name=None):
-        made.append(Host(management(), name))
+        made.append(VirtualHost(management(), name))
         return made[-1]
 
     yield make
@@ -100,14 +100,14 @@ def user(api, host):
         api.delete(f"users/{name}")
 
 
-def imported(api, *parameters):
-    """Imports parameters, and returns the notes on those that have no effect."""
+def import_parameters(api, *parameters):
+    """Imports parameters, and returns the notes about parameters that have no effect."""
     status, report = api.ask("POST", "definitions?skip-unsupported=false", {"parameters": parameters})
     assert status == 200 and report["skipped"] == [], report
     return report["kept"]
 
 
-def test_a_shovel_from_its_creation_to_its_deletion(api, host, management):
+def test_shovel_can_be_created_restarted_paused_resumed_and_deleted(api, host, management):
     host.publish("a", 3)
     assert host.put("s", host.value()) == 201
     status = host.shovel("s", forwarded=3, pending=0)
@@ -146,7 +146,7 @@ def test_a_protected_shovel_is_deleted_only_as_a_parameter(api, host):
 
 
 @pytest.mark.parametrize("name", ["vhost", "state"])
-def test_a_virtual_host_may_be_named_like_a_part_of_a_path(api, hosts, name):
+def test_virtual_host_name_may_equal_a_route_segment(api, hosts, name):
     host = hosts(name)
     assert host.put("pause", host.value(), paused=True) == 201
     host.shovel("pause", state="paused")
@@ -186,7 +186,7 @@ def test_credentials_appear_only_in_parameters_and_exports(api, host):
     assert "internal_link" not in json.dumps([api.get("global-parameters"), api.get("definitions")])
 
 
-def test_the_tags_have_the_access_that_the_manual_lists(api, host, hosts, user):
+def test_user_tags_have_the_access_that_the_manual_lists(api, host, hosts, user):
     other = hosts()
     for one in (host, other):
         assert one.put("s", host.value(), paused=True) == 201
@@ -204,13 +204,14 @@ def test_the_tags_have_the_access_that_the_manual_lists(api, host, hosts, user):
             ("PUT", "federation-upstreams/{}/u/resume")]}
     users = [user(tag) for tag in ("management", "policymaker", "monitoring", "administrator")]
 
-    def reach(who, method, path, *body):
-        own, foreign = (who.ask(method, path.format(one.name), *body)[0] not in (401, 404) for one in (host, other))
+    def access_scope(api_user, method, path, *body):
+        own, foreign = (
+            api_user.ask(method, path.format(one.name), *body)[0] not in (401, 404) for one in (host, other))
         return "all" if own and foreign else "permissions" if own else "?" if foreign else ""
 
     manual = sections("reference/access-control")["Shovels and federation"]
     for name, requests in operations.items():
-        words = [{reach(who, *request) for request in requests} for who in users]
+        words = [{access_scope(api_user, *request) for request in requests} for api_user in users]
         assert " ".join(f"| {' | '.join([name, *('/'.join(word) for word in words)])} |".split()) in manual, words
 
 
@@ -227,7 +228,7 @@ def test_a_local_uri_needs_access_to_its_virtual_host(api, host, hosts, user):
     assert put(administrator, f"amqp://guest@/{host.name}") == 201
     assert put(policymaker, f"amqp://{policymaker.name}@/{host.name}") == 204
     assert put(policymaker, f"amqp://guest:guest@/{host.name}") == 204
-    # Resuming is no way around these rules.
+    # Resuming a shovel does not bypass these rules.
     assert put(User("guest", "guest"), other.uri) == 204
     assert policymaker.ask("PUT", f"shovels/{host.name}/s/resume")[0] == 400
 
@@ -254,25 +255,25 @@ def test_a_federation_link_is_listed_paused_and_restarted(api, host, hosts, mana
     assert api.get(f"federation-links/{host.name}") == []
 
 
-def test_an_import_starts_new_links_and_keeps_the_state_of_others(api, host):
+def test_import_starts_new_links_and_keeps_the_paused_state_of_existing_ones(api, host):
     new, paused = host.item("new", host.value()), host.item("paused", host.value(), paused=True)
     arguments = {"x-queue-type": "quorum", "x-max-length": 7}
     queues = [{"vhost": host.name, "name": name, "arguments": arguments} for name in "ab"]
     assert api.ask("POST", "definitions", {"parameters": [new, paused, new], "queues": queues}) == (204, None)
     host.shovel("new", state="running")
     assert [queue["arguments"] for queue in api.get(f"queues/{host.name}")] == [arguments] * 2
-    assert imported(api, {**new, "paused": True}, host.item("paused", host.value())) == []
+    assert import_parameters(api, {**new, "paused": True}, host.item("paused", host.value())) == []
     assert api.get(f"parameters/shovel/{host.name}") == [new, paused]
     assert all(one in api.get("definitions")["parameters"] for one in (new, paused))
 
-    assert len(imported(api, host.item("new", {}))) == 2
+    assert len(import_parameters(api, host.item("new", {}))) == 2
     assert api.get(host.path("new")) == new
-    note, = imported(api, host.item("invalid", {}))
+    note, = import_parameters(api, host.item("invalid", {}))
     assert "has no effect" in note and "cannot run" in host.shovel("invalid", state="paused")["reason"]
     assert api.put(f"shovels/{host.name}/invalid/resume", None) == 400
 
 
-def test_what_an_earlier_release_stored_stays_paused_until_it_is_resumed(api, host, hosts):
+def test_links_stored_by_an_earlier_release_stay_paused_until_resumed(api, host, hosts):
     upstream = hosts()
     upstream.federate()
     host.federate(**{"federation-upstream-set": "europe"})
@@ -282,7 +283,7 @@ def test_what_an_earlier_release_stored_stays_paused_until_it_is_resumed(api, ho
            host.item("europe", [{"upstream": "paris"}], "federation-upstream-set")]
     for item in old:
         host.keep(item)
-    assert len(imported(api, *old)) == 3
+    assert len(import_parameters(api, *old)) == 3
     assert "resume it" in host.shovel("old", state="paused", node="")["reason"]
     assert [one["state"] for one in api.get(f"federation-upstreams/{host.name}")] == ["paused"]
     assert api.get(f"federation-links/{host.name}") == []
@@ -326,7 +327,7 @@ def test_boot_definitions_start_links_and_a_restore_pauses_them(node, tmp_path):
         started.stop()
 
 
-def test_the_command_for_an_amqp10_end(host):
+def test_shovel_create_command_accepts_an_amqp10_address(host):
     here = ("--vhost", host.name)
     host.publish("a", 1)
     fine("shovel", "create", "s", *here, "--src-address", "/queues/a", "--dest-queue", "b")
@@ -334,7 +335,7 @@ def test_the_command_for_an_amqp10_end(host):
     assert "/queues/a at amqp:///" in fine("shovel", "list", *here)
 
 
-def test_the_commands(api, host, hosts, tmp_path):
+def test_shovel_and_federation_commands_manage_links(api, host, hosts, tmp_path):
     here = ("--vhost", host.name)
     host.publish("a", 1)
     fine("shovel", "create", "s", *here, "--src-queue", "a", "--dest-queue", "b", "--dest-uri-file", "-",
@@ -367,7 +368,7 @@ def test_the_commands(api, host, hosts, tmp_path):
     assert refused("federation", "restart", link["id"]).startswith("there is no federation link with the ID")
 
 
-def test_the_node_that_runs_a_link_has_its_metrics(api, host):
+def test_link_metrics_are_served_by_the_node_that_runs_the_link(api, host):
     host.publish("a", 2)
     assert host.put("s", host.value()) == 201
     runner = host.shovel("s", forwarded=2, pending=0)["node"]

@@ -14,12 +14,12 @@ FULL = {"x-max-length": 1, "x-overflow": "reject-publish"}
 CLASSIC = {"x-queue-type": "classic"}
 
 
-def limited(warren_cluster, limit):
+def node_with_limit(warren_cluster, limit):
     return warren_cluster(1, f"vm_memory_high_watermark.absolute={limit}MiB", name="limited")[0]
 
 
 def fill(broker, queues, count, size):
-    """Gives all queues the same messages."""
+    """Publishes the same messages to all the queues."""
     with broker.channel() as channel:
         channel.exchange_declare(queues[0], "fanout")
         for queue in queues:
@@ -44,8 +44,9 @@ def source_options(queue, protocol):
     pytest.param("local", "amqp10", 100, 50, 100_000, marks=pytest.mark.long),
     pytest.param("local", "amqp091", 50, 3, 4 * MIB, marks=pytest.mark.long),
     pytest.param("rabbitmq", "amqp091", 50, 3, 4 * MIB, marks=pytest.mark.long)])
-def test_many_backlogs_move_within_a_small_limit(request, warren_cluster, name, origin, protocol, links, count, size):
-    node = source = limited(warren_cluster, 192)
+def test_many_shovels_move_their_backlogs_within_a_small_memory_limit(
+        request, warren_cluster, name, origin, protocol, links, count, size):
+    node = source = node_with_limit(warren_cluster, 192)
     if origin != "local":
         source = request.getfixturevalue("rabbitmq") if origin == "rabbitmq" else warren_cluster(1, name="source")[0]
     queues = [f"{name}-{number}" for number in range(links)]
@@ -67,8 +68,8 @@ def test_many_backlogs_move_within_a_small_limit(request, warren_cluster, name, 
 
 
 @pytest.mark.long
-def test_stalled_links_hold_no_more_than_the_budget_and_stop_no_other(warren_cluster, name):
-    node, source = limited(warren_cluster, 128), warren_cluster(1, name="source")[0]
+def test_stalled_links_stay_within_the_memory_budget_and_do_not_block_other_links(warren_cluster, name):
+    node, source = node_with_limit(warren_cluster, 128), warren_cluster(1, name="source")[0]
     queues = [f"{name}-{number}" for number in range(9)]
     fill(source, queues, 60, 100_000)
     for queue in queues[1:]:
@@ -79,7 +80,7 @@ def test_stalled_links_hold_no_more_than_the_budget_and_stop_no_other(warren_clu
 
 
 @pytest.mark.parametrize("protocol", ["amqp091", pytest.param("amqp10", marks=pytest.mark.long)])
-def test_a_memory_alarm_lets_a_link_store_what_it_holds_and_take_no_more(warren_cluster, name, protocol):
+def test_memory_alarm_lets_a_link_forward_its_pending_messages_but_fetch_no_more(warren_cluster, name, protocol):
     cluster, source = warren_cluster(3), warren_cluster(1, name="source")[0]
     source.declare(name)
     source.publish(name, numbered(0, 50))
@@ -103,8 +104,8 @@ def test_a_memory_alarm_lets_a_link_store_what_it_holds_and_take_no_more(warren_
 
 
 @pytest.mark.long
-def test_a_link_that_was_cut_off_while_it_was_full_asks_for_fewer_messages(warren_cluster, rabbitmq, proxy, name):
-    node, link = limited(warren_cluster, 128), proxy(rabbitmq.amqp)
+def test_link_disconnected_while_its_buffer_was_full_lowers_its_prefetch(warren_cluster, rabbitmq, proxy, name):
+    node, link = node_with_limit(warren_cluster, 128), proxy(rabbitmq.amqp)
     fill(rabbitmq, [name], 40, MIB)
     node.declare(name, FULL)
     shovel = Shovel(node, name, rabbitmq.uri(port=link.port) + "?heartbeat=1", src_queue=name, dest_queue=name)
@@ -114,7 +115,7 @@ def test_a_link_that_was_cut_off_while_it_was_full_asks_for_fewer_messages(warre
 
     shovel.wait_until(detailed_state="refused")
     wait_for(lambda: prefetch_counts() == [1000])
-    # Only a link that has not read for a second counts as full, and nothing shows that.
+    # A link counts as full only after it has not read for a second, and no status shows that.
     time.sleep(2)
     link.cut()
     link.restore()

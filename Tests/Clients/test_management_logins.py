@@ -19,7 +19,7 @@ ALL = {"configure": ".*", "write": ".*", "read": ".*"}
 
 
 class Backend(http.server.BaseHTTPRequestHandler):
-    """Lets its users into `/` and `shop`, where they may read everything and do nothing else."""
+    """Admits its users to `/` and `shop`, with read permission only."""
 
     def do_GET(self):
         url = urllib.parse.urlsplit(self.path)
@@ -69,7 +69,7 @@ def basic(user, password):
 
 
 def ask(node, authorization, path, method="GET", body=None):
-    """The status, and the JSON of a success or the challenge of a refusal."""
+    """Returns the status, with the JSON body of a success or the authentication scheme of a refusal."""
     request = urllib.request.Request(
         f"http://127.0.0.1:{node.http}/api/{path}", None if body is None else json.dumps(body).encode(),
         {"Authorization": authorization}, method=method)
@@ -106,7 +106,7 @@ def test_basic_authentication_can_be_disabled(tmp_path, settings):
         node.stop()
 
 
-def test_an_external_user_is_not_the_stored_user_of_the_same_name(node):
+def test_external_user_is_distinct_from_the_internal_user_of_the_same_name(node):
     eve, bob = basic("eve", "external"), basic("bob", "external")
     assert {vhost["name"] for vhost in ask(node, eve, "vhosts")[1]} == {"/", "shop"}
     assert ask(node, eve, "user-limits/eve")[0] == 401
@@ -132,7 +132,7 @@ def test_the_command_line_takes_a_token(node):
     assert warren(node, "user", "list", "--token", "two\nlines")[0] == 64
 
 
-def test_user_test_shows_a_stored_users_permissions(node):
+def test_user_test_command_shows_the_permissions_of_an_internal_user(node):
     assert warren(node, "user", "test", "bob", "--vhost", "private", "--queue", "q", typed="stored\n") == (0, """\
 Backend internal: accepted
 Login accepted
@@ -146,7 +146,7 @@ Access to queue 'q' in vhost 'private': configure denied, write allowed, read al
 """)
 
 
-def test_user_test_asks_each_backend(node):
+def test_user_test_command_reports_the_result_of_each_backend(node):
     code, text = warren(node, "user", "test", "bob", "--vhost", "shop", "--exchange", "e", typed="external\n")
     assert code == 0
     assert text.startswith("Backend internal: refused (wrong user or password)\nBackend http: accepted\n")

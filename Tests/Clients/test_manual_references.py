@@ -19,16 +19,16 @@ CONFIGURATIONS = {
 @pytest.fixture(scope="module")
 def etc(tmp_path_factory):
     """The files that the examples refer to."""
-    place = tmp_path_factory.mktemp("etc")
+    directory = tmp_path_factory.mktemp("etc")
     subprocess.run(
         "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=node -keyout node.key -out node.pem && cp node.pem ca.pem "
         "&& openssl rand -hex 32 >secret && echo '{\"queues\": []}' >definitions.json",
-        shell=True, cwd=place, check=True, capture_output=True)
-    return place
+        shell=True, cwd=directory, check=True, capture_output=True)
+    return directory
 
 
 @pytest.mark.parametrize("example", [*CONFIGURATIONS, "package"])
-def test_an_example_configuration_passes_the_check(etc, example):
+def test_example_configurations_pass_config_check(etc, example):
     text = CONFIGURATIONS.get(example) or re.sub(
         r"(?m)^#(\S+ = )", r"\1", (ROOT / "Cluster/packaging/warren.conf").read_text())
     text = text.replace("/etc/warren", str(etc))
@@ -65,7 +65,7 @@ def documented_routes():
 
 
 def test_every_listed_route_exists():
-    """A method that no route has is answered with the methods that the path does have."""
+    """PATCH matches no route, so the response lists the path's methods in its Allow header."""
     missing = []
     for method, path in sorted(documented_routes()):
         example = path.replace(":", "some-")

@@ -1,4 +1,4 @@
-"""`warren measure` against clusters that it knows only by their AMQP addresses, beside an independent client."""
+"""Compares `warren measure`, given only AMQP addresses, with an independent client."""
 import contextlib
 import datetime
 import os
@@ -32,7 +32,7 @@ def namespace():
 
 @contextlib.contextmanager
 def haproxy(directory, cluster):
-    """Ends TLS, and yields the options that reach it. Like a client with a list, it uses the leader last."""
+    """Runs HAProxy with TLS termination, and yields the options that reach it. The first node is only its backup."""
     certificate, key = Authority(directory).sign("proxy", "/CN=localhost")
     (directory / "both.pem").write_text(certificate.read_text() + key.read_text())
     port = free_port()
@@ -55,8 +55,8 @@ def haproxy(directory, cluster):
             process.kill()
 
 
-class Witness(threading.Thread):
-    """Publishes to a queue, one confirm at a time, and keeps the time of each."""
+class ReferencePublisher(threading.Thread):
+    """Publishes to a queue with one confirm at a time, and records the time of each confirm."""
 
     def __init__(self, node, queue):
         super().__init__(daemon=True)
@@ -84,7 +84,7 @@ class Witness(threading.Thread):
     ("warren", "pause"), ("warren", "kill"), ("haproxy", "pause"), ("rabbitmq", "pause"),
     pytest.param("haproxy", "kill", marks=pytest.mark.long), pytest.param("rabbitmq", "kill", marks=pytest.mark.long),
 ])
-def test_its_outage_agrees_with_an_independent_client(namespace, tmp_path, broker, fault):
+def test_measured_outage_agrees_with_an_independent_client(namespace, tmp_path, broker, fault):
     with contextlib.ExitStack() as stack:
         cluster = stack.enter_context((RabbitMQCluster if broker == "rabbitmq" else WarrenCluster)(tmp_path, 3))
         options = ["--amqp", ",".join(cluster.uris())]
@@ -95,13 +95,13 @@ def test_its_outage_agrees_with_an_independent_client(namespace, tmp_path, broke
             queue for queue in cluster[0].get("queues") if "backlog" not in queue["name"] and queue.get("leader")])[0]
         leader = cluster.named(queue["leader"])
         if broker == "haproxy":
-            # The proxy has declared the queue through one of the nodes that it gives the clients.
+            # The queue was declared through one of the proxy's active nodes, so move its leader to the backup node.
             cluster[0].require("POST", f"queues/quorum/%2F/{queue['name']}/transfer", {"node": cluster[0].name})
             leader = cluster[0]
-        witness = Witness(cluster[1], queue["name"])
-        witness.await_confirms()
+        reference = ReferencePublisher(cluster[1], queue["name"])
+        reference.await_confirms()
         began = time.time()
-        del witness.confirms[:-1]
+        del reference.confirms[:-1]
         if fault == "kill":
             leader.kill()
         else:
@@ -109,8 +109,8 @@ def test_its_outage_agrees_with_an_independent_client(namespace, tmp_path, broke
             # The length of the pause is the fault itself.
             time.sleep(2)
             os.killpg(leader.process.pid, signal.SIGCONT)
-        witness.await_confirms()
-        seen, ended = witness.longest_gap_ms(), time.time()
+        reference.await_confirms()
+        seen, ended = reference.longest_gap_ms(), time.time()
         status, results = measurement.finish()
     start = datetime.datetime.fromisoformat(results["began"]).timestamp()
     outages = [outage for outage in results["outages"] if began - 0.05 < start + outage["at_ms"] / 1000 < ended]

@@ -81,14 +81,14 @@ def listed(queue, state="ready"):
     return answer["messages"]
 
 
-def into(queue):
+def dead_letter_to(queue):
     return {"dead_letter_exchange": "", "dead_letter_routing_key": queue}
 
 
-def reject(channel, queue, letters):
-    before = count(channel, letters)
+def reject_one(channel, queue, dead_queue):
+    before = count(channel, dead_queue)
     channel.basic_reject(channel.basic_get(queue)[0].delivery_tag, requeue=False)
-    wait_for(lambda: count(channel, letters) == before + 1, what="the dead letter")
+    wait_for(lambda: count(channel, dead_queue) == before + 1, what="the dead letter")
 
 
 def test_selected_messages_are_deleted(channel, declare):
@@ -111,7 +111,7 @@ def test_selected_messages_are_deleted(channel, declare):
         "messages were deleted" in line and queue in line and "guest" in line for line in log_of(1).splitlines()))
 
 
-def test_a_delayed_message_keeps_its_time_until_it_is_requeued(channel, declare):
+def test_delayed_message_keeps_its_due_time_until_it_is_requeued(channel, declare):
     source, target, stream = declare(), declare(), declare(1, queue_type="stream")
     publish(channel, source, b"a", b"b", **DELAYED)
     due = listed(source, "delayed")[0]["due"]
@@ -151,7 +151,7 @@ def test_a_requeue_stops_at_the_length_limit(channel, declare, route, body):
     assert [message["payload"] for message in listed(queue) + listed(queue, "parked")] == list("01234")
 
 
-def test_moved_and_imported_delayed_messages_need_no_room(channel, declare):
+def test_moved_and_imported_delayed_messages_ignore_the_length_limit(channel, declare):
     source, moved, imported = declare(), declare(2, max_length=2), declare(max_length=2)
     publish(channel, source, *numbered(0, 5), **DELAYED)
     assert do("import", imported, messages=listed(source, "delayed"))["messages"] == 5
@@ -162,7 +162,7 @@ def test_moved_and_imported_delayed_messages_need_no_room(channel, declare):
 
 
 @pytest.mark.parametrize("overflow", ["drop-head", "reject-publish"])
-def test_a_move_keeps_pace_with_the_consumer_of_a_short_queue(channel, declare, overflow):
+def test_move_into_a_short_queue_is_paced_by_its_consumer(channel, declare, overflow):
     source, target = declare(12), declare(max_length=2, overflow=overflow)
 
     def is_moved():
@@ -186,7 +186,7 @@ def test_a_move_keeps_pace_with_the_consumer_of_a_short_queue(channel, declare, 
     assert (received, listed(source)) == (numbered(0, 12), [])
 
 
-def test_a_move_obeys_its_members(channel, declare):
+def test_move_applies_and_validates_its_request_fields(channel, declare):
     source, target = declare(5), declare()
     for spelling in ("dry_run", "dry-run"):
         assert do("move", source, destination=target, **{spelling: True})["messages"] == 5
@@ -218,56 +218,56 @@ def test_no_message_overtakes_a_refused_one(channel, declare):
     assert listed(source) == []
 
 
-def test_a_redrive_restores_the_address_and_makes_no_copy(channel, declare, name):
-    letters, audit = declare(), declare()
-    origin = declare(**into(letters))
+def test_redrive_restores_the_exchange_and_routing_key_without_routing_again(channel, declare, name):
+    dead_queue, audit = declare(), declare()
+    origin = declare(**dead_letter_to(dead_queue))
     for queue in (origin, audit):
         channel.queue_bind(queue, "amq.direct", name)
     publish(channel, name, b"x", exchange="amq.direct", expiration="600000")
-    reject(channel, origin, letters)
-    assert do("move", letters, to_origin=True)["messages"] == 1
+    reject_one(channel, origin, dead_queue)
+    assert do("move", dead_queue, to_origin=True)["messages"] == 1
     method, properties, body = channel.basic_get(origin, auto_ack=True)
     assert (method.exchange, method.routing_key, properties.expiration, body) == ("amq.direct", name, "600000", b"x")
-    assert (count(channel, audit), listed(letters)) == (1, [])
+    assert (count(channel, audit), listed(dead_queue)) == (1, [])
 
 
-def test_a_second_death_after_a_redrive_or_a_move_is_no_cycle(channel, declare):
-    letters = declare()
-    first = declare(1, message_ttl=1, **into(declare(message_ttl=1, **into(letters))))
-    wait_for(lambda: listed(letters))
+def test_second_dead_lettering_after_a_redrive_or_move_is_not_treated_as_a_cycle(channel, declare):
+    dead_queue = declare()
+    first = declare(1, message_ttl=1, **dead_letter_to(declare(message_ttl=1, **dead_letter_to(dead_queue))))
+    wait_for(lambda: listed(dead_queue))
     for goal, counts in [({"to_origin": True}, [2, 1]), ({"destination": first}, [3, 2])]:
-        assert do("move", letters, **goal)["messages"] == 1
-        [letter] = wait_for(lambda: listed(letters))
-        assert [death["count"] for death in letter["properties"]["headers"]["x-death"]] == counts
+        assert do("move", dead_queue, **goal)["messages"] == 1
+        [dead_letter] = wait_for(lambda: listed(dead_queue))
+        assert [death["count"] for death in dead_letter["properties"]["headers"]["x-death"]] == counts
 
 
 def test_a_redrive_does_not_pass_through_the_delay_queue_before_a_fanout(channel, declare):
-    letters, billing = declare(), declare()
-    mail = declare(**into(letters))
+    dead_queue, billing = declare(), declare()
+    mail = declare(**dead_letter_to(dead_queue))
     channel.exchange_declare(mail, "fanout", auto_delete=True)
     for subscriber in (billing, mail):
         channel.queue_bind(subscriber, mail)
     declare(1, message_ttl=1, dead_letter_exchange=mail)
     wait_for(lambda: count(channel, mail) and count(channel, billing))
-    reject(channel, mail, letters)
-    assert do("move", letters, to_origin=True, origin=mail)["messages"] == 1
+    reject_one(channel, mail, dead_queue)
+    assert do("move", dead_queue, to_origin=True, origin=mail)["messages"] == 1
     assert (count(channel, mail), count(channel, billing)) == (1, 1)
 
 
 def test_a_redrive_skips_forged_missing_and_forbidden_origins(channel, declare, user):
-    letters = declare(1)
-    allowed, forbidden, missing = origins = [declare(1, **into(letters)) for _ in range(3)]
+    dead_queue = declare(1)
+    allowed, forbidden, missing = origins = [declare(1, **dead_letter_to(dead_queue)) for _ in range(3)]
     for origin in origins:
-        reject(channel, origin, letters)
+        reject_one(channel, origin, dead_queue)
     channel.queue_delete(missing)
-    publish(channel, letters, b"forged", headers=listed(letters)[1]["properties"]["headers"])
-    operator = user(read=letters, write=f"amq.default|{allowed}|{missing}")
+    publish(channel, dead_queue, b"forged", headers=listed(dead_queue)[1]["properties"]["headers"])
+    operator = user(read=dead_queue, write=f"amq.default|{allowed}|{missing}")
     for dry_run in (True, False):
-        answer = do("move", letters, by=operator, to_origin=True, dry_run=dry_run)
+        answer = do("move", dead_queue, by=operator, to_origin=True, dry_run=dry_run)
         assert (answer["messages"], answer["skipped"], len(answer["notes"])) == (1, 4, 4)
     assert (bodies(channel, allowed), bodies(channel, forbidden)) == ([b"0"], [])
-    assert ask("move", letters, by=operator, to_origin=True, trust_headers=True)[0] == 401
-    assert do("move", letters, to_origin=True, origin=allowed, trust_headers=True)["messages"] == 1
+    assert ask("move", dead_queue, by=operator, to_origin=True, trust_headers=True)[0] == 401
+    assert do("move", dead_queue, to_origin=True, origin=allowed, trust_headers=True)["messages"] == 1
     assert bodies(channel, allowed) == [b"forged"]
 
 
@@ -288,12 +288,12 @@ def test_changes_need_their_permissions(channel, declare, user):
     assert bodies(channel, queue) == [b"0", b"x"]
 
 
-def test_an_import_restores_an_export_exactly_and_once(channel, declare, proton_connect):
+def test_import_restores_an_export_exactly_and_is_idempotent(channel, declare, proton_connect):
     source, copy = declare(1), declare()
     publish(channel, source, b"\xff", headers={"z": decimal.Decimal("1.5"), "a": b"\xfe"}, user_id="guest")
-    origin = declare(**into(source))
+    origin = declare(**dead_letter_to(source))
     proton_connect().publish(queue_address(origin), data(b"ten", subject="s"))
-    reject(channel, origin, source)
+    reject_one(channel, origin, source)
     exported = listed(source)
     for dry_run, size in [(True, 0), (False, 3), (False, 3)]:
         assert do("import", copy, id=str(2**64 - 1), first=1, messages=exported, dry_run=dry_run) == {"messages": 3}
@@ -346,7 +346,7 @@ def test_an_alarm_stops_moves_and_imports_but_not_deletions(node):
     assert api.ask("DELETE", "queues/%2F/a/messages", {"all": True})[1]["messages"] == 1
 
 
-def test_an_import_needs_the_topic_permission_for_its_copies(declare, user, name):
+def test_import_needs_the_topic_permission_for_cc_keys(declare, user, name):
     queue, writer = declare(), user(read="^$", write=".*")
     rights = {"exchange": "amq.topic", "write": "^own", "read": "^$"}
     assert GUEST.ask("PUT", f"topic-permissions/%2F/{name}", rights)[0] < 300
@@ -356,7 +356,7 @@ def test_an_import_needs_the_topic_permission_for_its_copies(declare, user, name
 
 
 @pytest.mark.parametrize("limit", ["max_length", "max_length_bytes"])
-def test_only_the_plain_move_makes_a_full_queue_drop_messages(channel, declare, limit):
+def test_only_the_plain_move_route_makes_a_full_queue_drop_messages(channel, declare, limit):
     source, target = declare(5), declare(**{limit: 2})
     for route, body in [("import", {"messages": listed(source)}), ("move", {"destination": target})]:
         status, answer = GUEST.ask("POST", f"queues/%2F/{source if route == 'move' else target}/messages/{route}", body)
@@ -367,7 +367,7 @@ def test_only_the_plain_move_makes_a_full_queue_drop_messages(channel, declare, 
     assert bodies(channel, target) == [b"3", b"4"]
 
 
-def test_a_plain_move_passes_expired_and_unreadable_messages(channel, declare):
+def test_plain_move_skips_expired_and_unreadable_messages(channel, declare):
     source, target = declare(1), declare()
     publish(channel, source, b"expired", expiration="0")
     assert "left" not in do("move", source, destination=target)
@@ -380,7 +380,7 @@ def unknown_format(number):
     return {"stored": base64.b64encode(bytes([0, 0, number, 1, 2, 3])).decode()}
 
 
-def test_an_import_refuses_stream_records_a_lone_id_and_too_many_addresses(declare, user):
+def test_import_refuses_stream_records_an_id_without_first_and_too_many_addresses(declare, user):
     queue, stream = declare(), declare(queue_type="stream")
     for target, number in [(queue, 1), (queue, 2), (queue, 3), (stream, 1), (stream, 99)]:
         assert f"format {number}" in refusal("import", target, messages=[unknown_format(number)])

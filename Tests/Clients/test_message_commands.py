@@ -40,9 +40,9 @@ def declare(channel, name):
 
 
 def output(*arguments, **options):
-    """A slow command reports its progress on standard error."""
-    code, text, complaint = warren("queue", *arguments, **options)
-    assert code == 0, complaint
+    """Returns the standard output. Standard error is ignored, because a slow command reports its progress there."""
+    code, text, stderr = warren("queue", *arguments, **options)
+    assert code == 0, stderr
     return text
 
 
@@ -54,7 +54,7 @@ def bodies(queue, *selection):
     return [message["payload"] for message in result("browse", queue, *selection)]
 
 
-def test_browsing_and_peeking_leave_no_trace(channel, declare):
+def test_browse_and_peek_do_not_mark_messages_redelivered(channel, declare):
     queue = declare("one", "two\x1b[2J\x9b\n", "three")
     assert bodies(queue, "--where", "n > 0", "--text", "e") == ["three"]
     assert bodies(queue, "--text", "a&b =+%") == []
@@ -82,11 +82,11 @@ def test_a_change_affects_only_its_selection(declare):
     [], ["--parked"], ["--text", ""], ["--id", ","], ["--id", "x"], ["--count", "0"], ["--all", "--count", "1"],
     ["--all", "--state", "unacknowledged"], ["--all", "--parked", "--state", "ready"], ["--reason", "reject"],
     ["--where", "a = 1", "--where", "b = 1"], ["--count", "1", "--count", "2"]])
-def test_an_unclear_selection_is_a_usage_error(name, selection):
+def test_ambiguous_selection_is_a_usage_error(name, selection):
     assert warren("queue", "remove", name, *selection)[0] == 64
 
 
-def test_a_redrive_summarizes_and_then_returns_one_group(channel, declare):
+def test_redrive_without_a_selection_summarizes_and_with_one_returns_those_messages(channel, declare):
     dead = declare()
     arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead}
     first, second = declare("a", "b", arguments=arguments), declare("c", arguments=arguments)
@@ -133,8 +133,8 @@ def test_an_export_is_imported_once(channel, declare, tmp_path):
     text = output("export", queue, "-")
     assert text == file.read_text()
     for line in '{"payload": "cut', '{"payload": x}', '{"payload": "!", "payload_encoding": "base64"}':
-        code, _, complaint = warren("queue", "import", copy, "-", typed=f"{text}\n{line}\n")
-        assert code == 1 and "line 5: " in complaint
+        code, _, stderr = warren("queue", "import", copy, "-", typed=f"{text}\n{line}\n")
+        assert code == 1 and "line 5: " in stderr
     assert result("import", copy, file, "--dry-run")["messages"] == 3
     assert bodies(copy) == []
 
@@ -148,7 +148,7 @@ def test_an_export_is_imported_once(channel, declare, tmp_path):
     assert [(properties.headers["n"], body) for _, properties, body in take(channel, copy, 3)] == [*enumerate(contents)]
 
 
-def test_an_export_names_what_it_leaves_out(declare):
+def test_export_reports_the_messages_that_it_omits(declare):
     queue = declare("later", headers={"x-delay": 600_000})
     delayed = result("browse", queue, "--state", "delayed")[0]["id"]
     for selection, expected in ([], "left out: 1 delayed"), (["--id", delayed], "no ready message matches 1 of"):
@@ -156,7 +156,7 @@ def test_an_export_names_what_it_leaves_out(declare):
         assert (code, text) == (0, "") and expected in note
 
 
-def test_an_empty_selection_says_where_else_to_look(declare):
+def test_empty_selection_reports_messages_in_other_states(declare):
     queue = declare("later", headers={"x-delay": 600_000})
     assert "other states: 1 delayed" in warren("queue", "redrive", queue)[2]
     for command in "browse", "remove":
@@ -164,7 +164,7 @@ def test_an_empty_selection_says_where_else_to_look(declare):
         assert code == 0 and "other states: 1 delayed" in note and "[x-name]" in note
 
 
-def against_script(answers, *arguments):
+def run_against_mock_node(answers, *arguments):
     """Runs a command against a node that gives these answers for queue `q`, and interrupts it at the next request.
 
     An answer is a JSON value or a status. Returns the exit code, all output, and the routes and bodies of the requests.
@@ -203,9 +203,9 @@ def against_script(answers, *arguments):
     return process.returncode, text, requests
 
 
-def test_a_count_keeps_its_range_through_a_failure_and_an_interruption():
+def test_remove_with_a_count_keeps_its_id_range_across_a_failure_and_an_interruption():
     plan = [{"messages": 2, "next": "20", "end": "99"}, {"messages": 3, "end": "50"}]
-    code, text, requests = against_script(
+    code, text, requests = run_against_mock_node(
         [*plan, 503, {"messages": 2, "next": "20", "end": "50"}], "remove", "q", "--count", "5")
     assert [(body["dry_run"], body.get("after"), body.get("end"), body["count"]) for _, body in requests] == [
         (True, None, None, 5), (True, "20", "99", 3), (False, None, "50", 5), (False, None, "50", 5),
@@ -214,14 +214,14 @@ def test_a_count_keeps_its_range_through_a_failure_and_an_interruption():
 
 
 def test_an_interrupted_export_leaves_no_file(tmp_path):
-    code, text, _ = against_script([{"messages": [{"id": "1"}], "next": "1"}], "export", "q", tmp_path / "out")
+    code, text, _ = run_against_mock_node([{"messages": [{"id": "1"}], "next": "1"}], "export", "q", tmp_path / "out")
     assert code == 1 and "interrupted" in text
     assert list(tmp_path.iterdir()) == []
 
 
-def test_an_earlier_release_is_peeked_at_but_never_gets_its_own_move_route():
-    code, text, requests = against_script([404, [{"payload": "old"}]], "peek", "q")
+def test_against_an_earlier_release_peek_falls_back_and_move_is_refused():
+    code, text, requests = run_against_mock_node([404, [{"payload": "old"}]], "peek", "q")
     assert (code, text.split()[-1], requests[1][1]["ackmode"]) == (0, "old", "ack_requeue_true")
-    code, text, requests = against_script([404], "move", "q", "--to", "other", "--count", "1", "--dry-run")
+    code, text, requests = run_against_mock_node([404], "move", "q", "--to", "other", "--count", "1", "--dry-run")
     assert (code, [route for route, _ in requests]) == (1, ["messages/move"])
     assert "all nodes must run this release" in text

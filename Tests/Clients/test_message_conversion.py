@@ -1,5 +1,7 @@
-"""Publishes by each protocol and consumes by each other one. The tables of ConversionTables.md say what must
-arrive, and this file has a sample for each of their rows."""
+"""Publishes with each protocol and consumes with each protocol.
+
+The tables of the manual's message conversion reference say what must arrive. This file has a sample for each row.
+"""
 import contextlib
 import decimal
 import itertools
@@ -40,7 +42,7 @@ CLIENTS = {
 PAIRS = [pair for pair in itertools.product(CLIENTS, repeat=2) if pair != (STREAM, MQTT)]
 UUID = uuid.UUID("00112233-4455-6677-8899-aabbccddeeff")
 
-# What the broker adds to any delivery, and what it attaches for a round trip.
+# The fields that the broker adds to every delivery, and those that it attaches to make a round trip lossless.
 DELIVERY = {
     "Annotation x-exchange", "Annotation x-routing-key", "Annotation x-stream-offset", "Header x-stream-offset",
     "x-stream-offset", "subscription", "destination", "ack", "redelivered", "content-length"}
@@ -59,7 +61,7 @@ def table(title):
 
 
 def typed(value):
-    """Makes types count in a comparison. Proton's numbers and symbols are subclasses of Python's."""
+    """Pairs values with their types for a comparison, because Proton's numbers and symbols subclass Python's."""
     if isinstance(value, dict):
         return {key: typed(item) for key, item in value.items()}
     if isinstance(value, (list, tuple)):
@@ -158,7 +160,7 @@ def properties(protocol, known_to=None):
 
 
 def assert_equal(arrived, expected):
-    """A consumer may get the time to live that remains."""
+    """Compares messages. The consumer may get the remaining time to live instead of the original one."""
     for key in EXPIRY & arrived.keys() & expected.keys():
         assert 0.9 * int(expected[key]) <= int(arrived[key]) <= int(expected[key])
         arrived = {**arrived, key: type(arrived[key])(expected[key])}
@@ -166,7 +168,7 @@ def assert_equal(arrived, expected):
 
 
 @pytest.mark.parametrize(("publisher", "consumer"), PAIRS)
-def test_properties(route, publisher, consumer):
+def test_properties_are_converted_as_documented(route, publisher, consumer):
     expected = properties(consumer, known_to=publisher)
     if consumer == STOMP and "reply-to" in expected:
         expected |= {"reply-to": "/reply-queue/replies", "amqp-message-id": UUID.urn}
@@ -180,14 +182,14 @@ def test_properties(route, publisher, consumer):
     (b"\xff", {"Header x-message-id": ("x", b"\xff"), "Header x-correlation-id": ("x", b"\xff")}),
     ("i" * 256, {"Header x-message-id": ("S", "i" * 256), "Header x-correlation-id": ("S", "i" * 256)}),
 ], ids=["ulong", "binary", "long"])
-def test_ids_that_are_not_short_strings(route, sent, expected):
+def test_ids_that_are_not_short_strings_are_converted_for_amqp091(route, sent, expected):
     arrived = route(AMQP10, AMQP091).convert({"message-id": sent, "correlation-id": sent, "body": b""})
     assert arrived == {**expected, "delivery_mode": 1, "body": b""}
 
 
 # Types
 
-# For each type, a value, what it is in the other AMQP version, and what it is as text.
+# For each type: a sample value, its value in the other AMQP version, and its text form.
 AMQP091_VALUES = {
     "V": (None, None, None), "t": (True, True, "true"), "b": (-8, -8, "-8"), "B": (200, 200, "200"),
     "s": (-300, -300, "-300"), "u": (60_000, 60_000, "60000"), "I": (-70_000, -70_000, "-70000"),
@@ -214,8 +216,8 @@ COMPOUND = {"list", "array", "map"}
 def amqp091_types():
     """Returns a message with two headers of each type."""
     return {"delivery_mode": 2, "body": b""} | {
-        f"Header {prefix}{letter}": (letter, values[0])
-        for letter, values in AMQP091_VALUES.items() for prefix in ("", "x-")}
+        f"Header {prefix}{type_code}": (type_code, values[0])
+        for type_code, values in AMQP091_VALUES.items() for prefix in ("", "x-")}
 
 
 def amqp10_types():
@@ -243,20 +245,20 @@ def test_the_manual_has_a_row_for_each_sample():
 
 
 @pytest.mark.parametrize("consumer", [AMQP10, STOMP, MQTT, STREAM])
-def test_types_of_amqp091(route, consumer):
+def test_amqp091_field_types_are_converted_as_documented(route, consumer):
     expected = {**DURABLE[column(consumer)], "body": b""}
     for row in table("Types of AMQP 0-9-1"):
-        letter, cell = row[AMQP091][-1], row[column(consumer)]
-        _, value, value_as_text = AMQP091_VALUES[letter]
+        type_code, cell = row[AMQP091][-1], row[column(consumer)]
+        _, value, value_as_text = AMQP091_VALUES[type_code]
         if consumer in (STOMP, MQTT):
-            expected |= as_text(consumer, cell, [letter, f"x-{letter}"], value_as_text)
+            expected |= as_text(consumer, cell, [type_code, f"x-{type_code}"], value_as_text)
             continue
         value = None if cell == "null" else type(AMQP10_VALUES[cell][0])(value)
-        expected[f"Annotation x-{letter}"] = value
+        expected[f"Annotation x-{type_code}"] = value
         if cell in COMPOUND:
-            expected.setdefault("Annotation x-opt-headers", {})[letter] = value
+            expected.setdefault("Annotation x-opt-headers", {})[type_code] = value
         else:
-            expected[f"Application property {letter}"] = value
+            expected[f"Application property {type_code}"] = value
     assert_equal(route(AMQP091, consumer).convert(amqp091_types()), expected)
 
 
@@ -264,7 +266,7 @@ CONVERTED = [pair for pair in PAIRS if column(pair[0]) == AMQP10 != column(pair[
 
 
 @pytest.mark.parametrize(("publisher", "consumer"), CONVERTED)
-def test_types_of_amqp10(route, publisher, consumer):
+def test_amqp10_types_are_converted_as_documented(route, publisher, consumer):
     expected = {**DURABLE[consumer], "body": b""}
     for row in table("Types of AMQP 1.0"):
         kind, cell = row[AMQP10], row[consumer]
@@ -287,8 +289,8 @@ BODIES = {
 
 
 @pytest.mark.parametrize(("publisher", "consumer"), CONVERTED)
-def test_bodies(route, publisher, consumer):
-    way = route(publisher, consumer)
+def test_bodies_are_converted_as_documented(route, publisher, consumer):
+    path = route(publisher, consumer)
     for row in table("Bodies"):
         sections, description = BODIES[row[AMQP10]], row["The body in other protocols"]
         if description == "The encoded sections":
@@ -303,14 +305,14 @@ def test_bodies(route, publisher, consumer):
                 else as_text(consumer, "Text", ["x-opt-amqp-body"], layout))
         if row["type"] and consumer != MQTT:
             expected["type"] = row["type"]
-        assert way.convert({"durable": True, "body": sections}) == expected, row
+        assert path.convert({"durable": True, "body": sections}) == expected, row
 
 
 # Round trips
 
 
 def amqp10_messages():
-    """Messages with all that the mapping to AMQP 0-9-1 would lose."""
+    """Returns messages with everything that a plain mapping to AMQP 0-9-1 would lose."""
     full = properties(AMQP10) | amqp10_types() | {
         "creation-time": timestamp(1_700_000_000_123), "reply-to": "/exchanges/e/k", "Footer x-sum": b"\0\xff",
         "Application property x-not-an-annotation": ulong(2**64 - 1), "Application property " + "n" * 256: 1}
@@ -320,7 +322,7 @@ def amqp10_messages():
 
 
 def amqp091_messages():
-    """Messages with all that the mapping to AMQP 1.0 would lose."""
+    """Returns messages with everything that a plain mapping to AMQP 1.0 would lose."""
     not_utf8 = clients.to_text(b"\xff\xfe")
     return [
         properties(AMQP091) | amqp091_types(), {"body": b"no properties"}, {"delivery_mode": 1, "body": b""},
@@ -342,14 +344,14 @@ def test_a_round_trip_loses_nothing(route, first, second):
 
 @pytest.mark.parametrize(("publisher", "consumer"), list(itertools.product([AMQP10, STREAM], repeat=2)))
 def test_the_bare_message_is_unchanged_between_amqp10_clients(route, publisher, consumer):
-    way = route(publisher, consumer)
+    path = route(publisher, consumer)
     for message in amqp10_messages():
-        assert_equal(without(DELIVERY, way.carry(message)), message)
+        assert_equal(without(DELIVERY, path.carry(message)), message)
         sent = encode_sections(message)
-        assert way.consumer.encoded.endswith(sent[sent.index(bytes([0, 0x53, clients.PROPERTIES])):])
+        assert path.consumer.encoded.endswith(sent[sent.index(bytes([0, 0x53, clients.PROPERTIES])):])
 
 
-def test_round_trips_with_the_encodings_of_pika_and_proton(broker, name):
+def test_round_trip_through_pika_and_proton_is_lossless(broker, name):
     broker.declare(name)
     address = amqp10.queue_address(name)
     with contextlib.closing(amqp10.Client(broker.amqp)) as client, broker.channel() as channel:
@@ -377,13 +379,13 @@ def test_a_value_that_the_application_changes_wins_over_its_original(route):
 
 
 @pytest.mark.parametrize(("publisher", "consumer"), list(itertools.product([AMQP091, AMQP10], repeat=2)))
-def test_the_deaths_of_a_dead_letter(route, broker, publisher, consumer):
-    way, first = route(publisher, consumer), uuid.uuid4().hex
-    broker.declare(first, {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": way.name})
+def test_death_history_of_a_dead_letter_is_converted(route, broker, publisher, consumer):
+    path, first = route(publisher, consumer), uuid.uuid4().hex
+    broker.declare(first, {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": path.name})
     with broker.channel() as channel:
         channel.queue_bind(first, "amq.topic", first)
-    way.publisher.publish(first, {"expiration": "1", "ttl": uint(1), "body": b"body"})
-    arrived = way.consumer.receive()
+    path.publisher.publish(first, {"expiration": "1", "ttl": uint(1), "body": b"body"})
+    arrived = path.consumer.receive()
     assert arrived["body"] == b"body" and not EXPIRY & arrived.keys()
     if consumer == AMQP091:
         [(_, death)] = arrived["Header x-death"][1]

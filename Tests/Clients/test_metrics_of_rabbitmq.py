@@ -10,7 +10,8 @@ from scraping import scrape_port, total
 
 SERIES = (pathlib.Path(__file__).parent / "rabbitmq-series.txt").read_text().splitlines()[1:]
 # These have samples only while there is a federation link, or a consumer of a stream.
-OCCASIONAL = {"rabbitmq_federation_links", "rabbitmq_stream_consumer_max_offset_lag", "rabbitmq_stream_segments"}
+CONDITIONAL_SERIES = {
+    "rabbitmq_federation_links", "rabbitmq_stream_consumer_max_offset_lag", "rabbitmq_stream_segments"}
 
 
 def test_every_series_is_served_or_listed_with_its_replacement(connect, name):
@@ -25,11 +26,11 @@ def test_every_series_is_served_or_listed_with_its_replacement(connect, name):
     rows = re.findall(r"^\| (`.*?) \|", sections("reference/metrics")["Series that Warren lacks"], re.MULTILINE)
     patterns = re.findall(r"`(.*?)`", " ".join(rows))
     listed = {one for pattern in patterns for one in fnmatch.filter(SERIES, pattern)}
-    assert sorted(set(SERIES) - served - listed - OCCASIONAL) == []
+    assert sorted(set(SERIES) - served - listed - CONDITIONAL_SERIES) == []
     assert sorted(served & listed) == []
 
 
-def test_unroutable_messages_and_slow_consumers_show_on_both_pages(connect, name):
+def test_unroutable_messages_and_slow_consumers_appear_in_aggregated_and_per_object_metrics(connect, name):
     def sums(series):
         return [
             sum(total(scrape_port(http_port(node), page)[0], series) for node in NODES)

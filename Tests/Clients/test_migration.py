@@ -34,7 +34,7 @@ def definitions(broker, vhost):
     return {section: sorted(json.dumps(item, sort_keys=True) for item in document[section]) for section in sections}
 
 
-def test_the_check_changes_nothing_and_names_what_differs(migration):
+def test_check_changes_nothing_and_reports_the_differences(migration):
     rabbit, warren, vhost = migration.source, migration.target[0], migration.name
     rabbit.declare("orders", vhost=vhost)
     rabbit.declare("events", {"x-queue-type": "stream"}, vhost)
@@ -231,8 +231,8 @@ def test_nothing_is_lost_under_load_when_the_command_and_a_node_are_killed(sourc
                 return max(target.nodes[:2], key=lambda node: runners.count(node.name))
             return None
 
-        # A busy machine may pause the publisher for longer than the quiet period, which would end the command.
-        # It also delays RabbitMQ's statistics, whose late change `--finish` would take for a publisher.
+        # A busy machine may pause the publisher for longer than the quiet period, which would end the command. It also
+        # delays RabbitMQ's statistics, and `--finish` would mistake a late update for an active publisher.
         migration.start("--follow", "--quiet-period", "8")
         victim = migration.wait(busiest_node)
         victim.kill()
@@ -252,7 +252,7 @@ def test_nothing_is_lost_under_load_when_the_command_and_a_node_are_killed(sourc
         assert f"Removed {QUEUES} shovels" in migration.run("--finish")
         assert [source.depth(queue, name) for queue in queues] == [0] * QUEUES
         clients.stop("publisher")
-        # A queue delivers in order, so everything has arrived when its last message has.
+        # A queue delivers in order, so all its messages have arrived once its last message has.
         ends = {f"{queue} end 0".encode() for queue in queues}
         for end in ends:
             survivor.publish(end.split()[0].decode(), [end], vhost=name)

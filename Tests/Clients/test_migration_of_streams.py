@@ -37,7 +37,7 @@ def migration(rabbitmq, warren_cluster, stream_port, name, tmp_path):
 
 
 def fill(migration, stream, bodies, first=1, batch=10):
-    """Publishes as `writer`. After each batch, `other` stores an offset, for which RabbitMQ uses up an offset."""
+    """Publishes as `writer`. After each batch, `other` stores an offset, which occupies an offset in RabbitMQ."""
     migration.source.declare(stream, STREAM, migration.name)
     with stream_client(migration.source.stream, migration.name) as client:
         wait_for(lambda: client.declare_publisher(0, stream, "writer") == 1)
@@ -48,16 +48,16 @@ def fill(migration, stream, bodies, first=1, batch=10):
     return read(migration.source, stream, first - 1 + len(bodies), vhost=migration.name)
 
 
-def store(migration, stream, offset):
+def store_reader_offset(migration, stream, offset):
     with stream_client(migration.source.stream, migration.name) as client:
         store_offset(client, "reader", stream, offset)
 
 
-def test_consumers_and_publishers_resume_where_they_were(migration, stream_port):
+def test_stream_consumers_and_publishers_resume_at_their_positions(migration, stream_port):
     warren, vhost = migration.target[0], migration.name
     old = fill(migration, "log", numbered(0, 100))
     assert old[-1][0] > len(old), "RabbitMQ's offsets have gaps"
-    store(migration, "log", old[84][0])
+    store_reader_offset(migration, "log", old[84][0])
     migration.run("--definitions-only", *NAMES)
     assert tracking(warren, "log", vhost)["offsets"]["reader"] == old[84][0]
     assert "RabbitMQ is not drained" in migration.run("--finish", status=1)
@@ -66,7 +66,7 @@ def test_consumers_and_publishers_resume_where_they_were(migration, stream_port)
     migration.processes[-1].kill()
 
     old = fill(migration, "log", numbered(100, 120), first=101)
-    store(migration, "log", old[109][0])
+    store_reader_offset(migration, "log", old[109][0])
     assert "1 of 1 stream copied" in migration.run(*NAMES)
     migration.run("--finish", *NAMES)
     with stream_client(stream_port, vhost) as client:
@@ -88,7 +88,7 @@ def test_consumers_and_publishers_resume_where_they_were(migration, stream_port)
 
 @pytest.mark.long
 @pytest.mark.parametrize("has_publisher", [False, True])
-def test_a_stream_that_is_declared_again_is_not_continued(migration, stream_port, has_publisher):
+def test_copy_of_a_redeclared_stream_is_not_continued(migration, stream_port, has_publisher):
     fill(migration, "log", numbered(0, 20))
     assert "1 of 1 stream copied" in migration.run(*NAMES)
     if has_publisher:
@@ -109,9 +109,9 @@ def test_publishers_may_move_while_the_copy_runs(migration, stream_port):
     with stream_client(stream_port, vhost) as client:
         assert query(client, wire.QUERY_SEQUENCE, "writer", "log") == 20
         old = fill(migration, "log", numbered(20, 30), first=21)
-        # The sequence stays as the publisher has read it, even in a round that finds nothing new.
+        # The sequence that the publisher has read stays unchanged, even in a copy round that finds nothing new.
         for offset in (1, 2, 3):
-            store(migration, "log", offset)
+            store_reader_offset(migration, "log", offset)
             migration.wait(lambda offset=offset: tracking(warren, "log", vhost)["offsets"].get("reader") == offset)
         migration.processes[-1].kill()
         old = fill(migration, "log", numbered(30, 50), first=31)
@@ -125,7 +125,7 @@ def test_publishers_may_move_while_the_copy_runs(migration, stream_port):
 
 
 @pytest.mark.parametrize("cause", ["unreachable", pytest.param("unwanted", marks=pytest.mark.long)])
-def test_an_old_offset_is_harmless_in_a_stream_that_is_not_copied(migration, cause):
+def test_old_offset_skips_no_message_in_a_stream_that_is_not_copied(migration, cause):
     warren, vhost = migration.target[0], migration.name
     options = ("--from-stream", f"127.0.0.1:{free_port()}") if cause == "unreachable" else ("--empty-streams",)
     old = fill(migration, "log", numbered(0, 10))
@@ -145,7 +145,7 @@ def test_an_old_offset_is_harmless_in_a_stream_that_is_not_copied(migration, cau
 
 @pytest.mark.parametrize("queues, messages", [
     (2, 100), pytest.param(40, int(os.environ.get("MIGRATION_BACKLOG", "1000")), marks=pytest.mark.long)])
-def test_a_backlog_moves_to_small_nodes_through_a_killed_one(
+def test_backlog_migrates_to_low_memory_nodes_although_one_is_killed(
         rabbitmq, warren_cluster, name, tmp_path, queues, messages):
     target = warren_cluster(3, "vm_memory_high_watermark.absolute=256MiB")
     victim, survivor = target[0], target[2]
@@ -167,7 +167,7 @@ def test_a_backlog_moves_to_small_nodes_through_a_killed_one(
             sent[queue] = digests(backlog)
         streams = {stream: fill(migration, stream, bodies(2 * messages), batch=20) for stream in ("s1", "s2")}
         for stream, old in streams.items():
-            store(migration, stream, old[messages][0])
+            store_reader_offset(migration, stream, old[messages][0])
         lists_names = rabbitmq.ask("GET", f"stream/{name}/s1/tracking")[0] == 200
         options = (*(() if lists_names else NAMES), *(("--quiet-period", "15") if queues > 2 else ()))
 
@@ -180,7 +180,7 @@ def test_a_backlog_moves_to_small_nodes_through_a_killed_one(
         migration.wait(has_begun)
         peaks = [peak_memory(victim)]
         victim.kill()
-        # The stream grows while the node is down, so the copy has to continue through another.
+        # The stream grows while the node is down, so the copy has to continue through another node.
         streams["s2"] = fill(migration, "s2", bodies(40), first=2 * messages + 1)
         end = streams["s2"][-1][0] + 1
         migration.wait(lambda: survivor.ask("GET", f"queues/{name}/s2/copy")[1].get("copied_offset") == end)

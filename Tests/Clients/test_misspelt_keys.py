@@ -10,41 +10,41 @@ TCP = ["", "mqtt.", "stomp.", "stream."]
 TLS = ["ssl_options.", "management.ssl.", *(section + "ssl." for section in WEB)]
 
 
-def each(sections, *lines):
+def in_sections(sections, *lines):
     return [section + line for section in sections for line in lines]
 
 
-# Brackets mark a name or number of the user's choice, which has no wrong spelling.
+# Brackets mark a user-chosen name or number, which cannot be misspelt.
 WITH_VARIABLES = [
     "mqtt.allow_anonymous = false", "anonymous_login_user = none", "anonymous_login_pass = secret",
     "amqp1_0.default_user = none", "stomp.implicit_connect = false", "web_stomp.use_http_auth = true",
-    *each(["", "mqtt.", "stomp."], "default_user = ann", "default_pass = secret"),
-    *each(["default_permissions."], "configure = ^a", "write = ^a", "read = ^a"),
+    *in_sections(["", "mqtt.", "stomp."], "default_user = ann", "default_pass = secret"),
+    *in_sections(["default_permissions."], "configure = ^a", "write = ^a", "read = ^a"),
     "default_user_tags.[administrator] = false", "loopback_users.[guest] = true", "auth_mechanisms.[1] = EXTERNAL",
-    *each(TCP[1:], "ssl_cert_login = true"), "mqtt.ssl_cert_client_id_from = distinguished_name",
+    *in_sections(TCP[1:], "ssl_cert_login = true"), "mqtt.ssl_cert_client_id_from = distinguished_name",
     "ssl_cert_login_from = distinguished_name", "management.disable_basic_auth = true",
     "management.login_session_timeout = 5", "credential_validator.min_length = 9", "credential_validator.regexp = ^a",
     "credential_validator.validation_backend = rabbit_credential_validator_min_password_length",
-    *each(TCP, "listeners.tcp = none", "listeners.ssl = none"),
-    *each(TCP, "listeners.tcp.[1] = 127.0.0.1:1", "listeners.ssl.[1] = 127.0.0.1:2"),
-    *each(TCP + WEB, "proxy_protocol = true"),
-    *each([*WEB, "management."], "tcp.ip = 127.0.0.1", "ssl.ip = 127.0.0.1"),
-    *each(WEB, "tcp.listener = none", "ssl.listener = none", "allow_origins.[1] = https://app.example.com"),
-    *each(TLS, "verify = verify_peer", "fail_if_no_peer_cert = true", "cacertfile = other.pem", "depth = 1"),
-    *each(TLS, "versions.[1] = tlsv1.3", "ciphers.[1] = ECDHE-ECDSA-AES256-GCM-SHA384"),
+    *in_sections(TCP, "listeners.tcp = none", "listeners.ssl = none"),
+    *in_sections(TCP, "listeners.tcp.[1] = 127.0.0.1:1", "listeners.ssl.[1] = 127.0.0.1:2"),
+    *in_sections(TCP + WEB, "proxy_protocol = true"),
+    *in_sections([*WEB, "management."], "tcp.ip = 127.0.0.1", "ssl.ip = 127.0.0.1"),
+    *in_sections(WEB, "tcp.listener = none", "ssl.listener = none", "allow_origins.[1] = https://app.example.com"),
+    *in_sections(TLS, "verify = verify_peer", "fail_if_no_peer_cert = true", "cacertfile = other.pem", "depth = 1"),
+    *in_sections(TLS, "versions.[1] = tlsv1.3", "ciphers.[1] = ECDHE-ECDSA-AES256-GCM-SHA384"),
     "enabled_plugins = rabbitmq_trust_store", "trust_store.directory = trusted", "trust_store.refresh_interval = 1",
-    *each(["amqp_client.", "amqp10_client."], "ssl_options.cacertfile = other.pem"),
-    *each(["prometheus."], "tcp.listener = none", "ssl.ip = 127.0.0.1", "ssl.fail_if_no_peer_cert = true"),
+    *in_sections(["amqp_client.", "amqp10_client."], "ssl_options.cacertfile = other.pem"),
+    *in_sections(["prometheus."], "tcp.listener = none", "ssl.ip = 127.0.0.1", "ssl.fail_if_no_peer_cert = true"),
     "prometheus.tcp.ip = 127.0.0.1", "cluster.listen.ip = 127.0.0.1", "distribution.listener.interface = 127.0.0.1"]
 BACKEND_KEYS = [
     "auth_backends.[1] = http", "auth_backends.[2].authz = internal", "http_dispatch.auth_backends.[1] = http",
-    *each(["auth_http.ssl_options.", "auth_ldap.ssl_options.", "auth_oauth2.https."], "cacertfile = other.pem"),
-    *each(["auth_http.ssl_options.", "auth_ldap.ssl_options."], "sni = backend", "verify = verify_peer"),
+    *in_sections(["auth_http.ssl_options.", "auth_ldap.ssl_options.", "auth_oauth2.https."], "cacertfile = other.pem"),
+    *in_sections(["auth_http.ssl_options.", "auth_ldap.ssl_options."], "sni = backend", "verify = verify_peer"),
     "auth_ldap.use_ssl = true", "auth_ldap.use_starttls = true", "auth_ldap.queries.vhost_access = {constant, false}",
-    *each(["auth_ldap.groups."], "vhost = cn=a", "write = cn=a", "topic_read = cn=a"),
+    *in_sections(["auth_ldap.groups."], "vhost = cn=a", "write = cn=a", "topic_read = cn=a"),
     "auth_oauth2.verify_aud = true", "auth_oauth2.require_exp = true", "auth_oauth2.algorithms.[1] = RS256"]
 WITH_VARIABLES += BACKEND_KEYS
-ONLY_IN_FILES = each(WEB, "ssl.crl_check = true")
+ONLY_IN_FILES = in_sections(WEB, "ssl.crl_check = true")
 
 BASE = """
 enabled_plugins = rabbitmq_web_mqtt, rabbitmq_web_stomp, rabbitmq_web_amqp, rabbitmq_stream
@@ -110,12 +110,12 @@ def misspellings(pattern):
     return key, result
 
 
-def closures(warnings):
+def closed_listeners(warnings):
     return {line.rsplit("; ", 1)[1] for line in warnings.splitlines() if "stays closed" in line}
 
 
-def is_variant(line):
-    """The default run tries a key that several protocols have only in MQTT's section, apart from two such keys."""
+def is_duplicate_of_mqtt_key(line):
+    """The default run tests a key that several protocols share only in MQTT's section, except for two such keys."""
     section, _, rest = line.partition(".")
     model = {"stomp": "mqtt", "stream": "mqtt", "web_stomp": "web_mqtt", "web_amqp": "web_mqtt"}.get(section)
     return f"{model}.{rest}" in WITH_VARIABLES + ONLY_IN_FILES and not rest.startswith(("ssl.verify", "proxy_protocol"))
@@ -123,34 +123,35 @@ def is_variant(line):
 
 @pytest.mark.parametrize("thorough", [False, pytest.param(True, marks=pytest.mark.long)], ids=["sample", "each letter"])
 @pytest.mark.parametrize("line", [
-    pytest.param(line, marks=[pytest.mark.long] if is_variant(line) else [])
+    pytest.param(line, marks=[pytest.mark.long] if is_duplicate_of_mqtt_key(line) else [])
     for line in WITH_VARIABLES + ONLY_IN_FILES])
-def test_one_wrong_letter_admits_no_more(check, line, thorough):
+def test_key_with_one_typo_is_no_more_permissive_than_the_correct_key(check, line, thorough):
     pattern, value = line.split(" = ")
-    key, places = misspellings(pattern)
-    others, dice = context(line), random.Random(line)
-    correct, remarks = check(*others, f"{key} = {value}")
-    assert correct, remarks
-    assert f"{key} = {value}" not in others and (closures(remarks) or any(one.startswith(key) for one in correct))
+    key, typos = misspellings(pattern)
+    others, rng = context(line), random.Random(line)
+    correct, correct_warnings = check(*others, f"{key} = {value}")
+    assert correct, correct_warnings
+    assert f"{key} = {value}" not in others and (
+        closed_listeners(correct_warnings) or any(one.startswith(key) for one in correct))
 
-    def assert_no_more(settings, warnings):
+    def assert_no_more_permissive(settings, warnings):
         if "another key is as similar" in warnings:
             assert "cannot be applied; " in warnings or key.startswith("ssl_options"), warnings
         elif key.startswith(("mqtt.default_", "stomp.default_", "anonymous_login_pass")):
             assert settings < correct and f"resembles {key}, so anonymous clients are refused" in warnings
         else:
-            assert settings == correct and closures(warnings) >= closures(remarks), warnings
+            assert settings == correct and closed_listeners(warnings) >= closed_listeners(correct_warnings), warnings
             assert f"is read as {key}" in warnings
 
     # A mistake in the name of a section usually stops the start, so the sample is from the end of the key.
-    for wrong in [dice.choice(place) for place in places] if thorough else [dice.choice(places[-6:])[0]]:
+    for wrong in [rng.choice(place) for place in typos] if thorough else [rng.choice(typos[-6:])[0]]:
         settings, warnings = check(*others, f"{wrong} = {value}")
         if settings is None:
             assert wrong in warnings
         else:
-            assert_no_more(settings, warnings)
+            assert_no_more_permissive(settings, warnings)
         if line in WITH_VARIABLES:
-            assert_no_more(*check(*others, **{"WARREN_" + wrong.upper().replace(".", "_"): value}))
+            assert_no_more_permissive(*check(*others, **{"WARREN_" + wrong.upper().replace(".", "_"): value}))
 
 
 @pytest.mark.parametrize("variable, value, setting", [
@@ -169,7 +170,7 @@ def test_one_wrong_letter_admits_no_more(check, line, thorough):
     ("WARREN_LOOPBACK_USERS_GUST", "true", "loopback_users.guest = true"),
     ("WARREN_MQTT_LISTENERS_TCP_DEFAULT", "127.0.0.1:1", "mqtt.listeners.tcp.default = 127.0.0.1:1"),
     ("WARREN_ENABLED_PLUGINS", "rabbitmq_truststore", "enabled_plugins = rabbitmq_trust_store")])
-def test_a_variable_is_read_as_it_was_meant(check, variable, value, setting):
+def test_misspelt_variable_is_read_as_the_intended_key(check, variable, value, setting):
     assert setting in check(**{variable: value})[0]
 
 
@@ -181,7 +182,7 @@ def test_a_doubled_separator_gets_one_warning(check, lines, variables):
     assert "auth_ldap.use_ssl = true" in settings and warnings.count("is read as auth_ldap.use_ssl") == 1
 
 
-def test_a_doubled_separator_loses_no_restriction(check):
+def test_doubled_separator_does_not_drop_a_restriction(check):
     settings, _ = check(
         "auth_backends.1 = ldap", "auth_backends..1.autz = internal", *BACKENDS["ldap"], "auth_ldap.use_ssl = true",
         "auth_ldap..user_dn_pattern = cn=${username},ou=a", WARREN_AUTH_LDAP_USE__SSL="false",
@@ -194,12 +195,12 @@ def test_a_doubled_separator_loses_no_restriction(check):
 
 
 @pytest.mark.parametrize("name", ["TC_PLOCAL", "TCPLOCAL", "TCPP_LOCAL", "TCP__LOCAL"])
-def test_a_misspelt_listener_overrides_the_one_that_was_meant(check, name):
+def test_misspelt_listener_variable_overrides_the_intended_listener(check, name):
     settings, _ = check("listeners.tcp.local = 1", **{f"WARREN_LISTENERS_{name}": "127.0.0.1:1"})
     assert settings == check("listeners.tcp.local = 127.0.0.1:1")[0]
 
 
-def test_a_misspelt_position_restricts_the_backend_that_is_set(check):
+def test_misspelt_backend_index_applies_to_the_configured_backend(check):
     settings, _ = check("auth_backends.1 = ldap", *BACKENDS["ldap"], WARREN_AUTH_BACKENDS11_AUTHZ="internal")
     assert "auth_backends.1.authz = internal" in settings
 
@@ -210,7 +211,7 @@ def test_variables_may_swap_the_ports_of_two_listeners(check):
         WARREN_LISTENERS_TCP_B="127.0.0.1:1") == check("listeners.tcp.a = 127.0.0.1:2", "listeners.tcp.b = 127.0.0.1:1")
 
 
-def test_the_ipv4_wildcard_leaves_its_port_to_an_ipv6_address(check):
+def test_ipv4_wildcard_and_an_ipv6_address_can_share_a_port(check):
     settings, warnings = check("listeners.tcp.1 = 0.0.0.0:1", WARREN_LISTENERS_TCP_V6="[::1]:1")
     assert settings and "is used by another listener" not in warnings
 
@@ -226,7 +227,7 @@ def test_variables_configure_a_login_backend(check):
     assert (settings, warnings) == check(*lines) and "auth_backends.2 = oauth2" in settings
 
 
-def test_variables_override_files_and_complete_them(check):
+def test_variables_override_and_extend_files(check):
     lines = [
         "auth_backends.1 = ldap", *BACKENDS["ldap"], "auth_ldap.use_ssl = false", "auth_ldap.other_bind.user_dn = cn=a",
         "loopback_users.guest = false"]
@@ -240,9 +241,9 @@ def test_variables_override_files_and_complete_them(check):
 def test_an_unknown_variable_of_a_backend_in_use_closes_the_listeners(check, name, closes):
     unknown = {f"WARREN_AUTH_LDAP_{name}": "true"}
     variables = {"WARREN_AUTH_BACKENDS_1": "ldap", "WARREN_AUTH_LDAP_SERVERS_1": "127.0.0.1"}
-    assert bool(closures(check("loopback_users.guest = true", **variables, **unknown)[1])) == closes
-    assert bool(closures(check("auth_backends.1 = ldap", *BACKENDS["ldap"], **unknown)[1])) == closes
-    assert not closures(check(*BACKENDS["ldap"], **unknown)[1])
+    assert bool(closed_listeners(check("loopback_users.guest = true", **variables, **unknown)[1])) == closes
+    assert bool(closed_listeners(check("auth_backends.1 = ldap", *BACKENDS["ldap"], **unknown)[1])) == closes
+    assert not closed_listeners(check(*BACKENDS["ldap"], **unknown)[1])
 
 
 def test_a_variable_sets_its_key_even_if_a_file_refers_to_it(check):
@@ -250,7 +251,7 @@ def test_a_variable_sets_its_key_even_if_a_file_refers_to_it(check):
     assert "auth_oauth2.issuer = https://127.0.0.1" in check(*lines, WARREN_AUTH_OAUTH2_ISSUER="https://127.0.0.1")[0]
 
 
-def test_a_variable_for_one_role_of_a_backend_keeps_the_other(check, tmp_path):
+def test_variable_for_authn_keeps_the_authz_backend_from_the_file(check, tmp_path):
     (tmp_path / "rabbitmq.conf").write_text("auth_backends.1.authn = ldap\nauth_backends.1.authz = internal")
     settings, _ = check(*BACKENDS["ldap"], WARREN_RABBITMQ_DIR=tmp_path, WARREN_AUTH_BACKENDS_1_AUTHN="ldap")
     assert "auth_backends.1.authz = internal" in settings
@@ -261,7 +262,7 @@ def test_variables_that_a_file_or_kubernetes_defines_are_not_settings(check):
     assert check(*lines, WARREN_AUTH_HTTP_HOST="127.0.0.1:1", WARREN_AUTH_HTTP_SERVICE_HOST="127.0.0.1")[1] == ""
 
 
-def test_a_file_of_rabbitmq_does_not_extend_a_chain_from_variables(check, tmp_path):
+def test_rabbitmq_conf_does_not_extend_a_backend_chain_set_by_variables(check, tmp_path):
     (tmp_path / "rabbitmq.conf").write_text("auth_backends.1 = ldap\nauth_backends.2 = internal")
     settings, _ = check(
         WARREN_RABBITMQ_DIR=tmp_path, WARREN_AUTH_BACKENDS_1="ldap", WARREN_AUTH_LDAP_SERVERS_1="127.0.0.1")
@@ -273,7 +274,7 @@ def test_a_backend_that_variables_leave_incomplete_closes_the_listeners(check):
     assert settings and "auth_ldap.servers.1 is not set" in warnings and "the AMQP listener stays closed" in warnings
 
 
-def test_the_first_user_may_come_from_files(check, tmp_path):
+def test_default_user_can_be_read_from_files(check, tmp_path):
     file = tmp_path / "secret"
     file.write_text("ann\n")
     settings, warnings = check(WARREN_DEFAULT_USER_FILE=file, WARREN_DEFAULT_PASS_FILE=file)
@@ -288,7 +289,7 @@ def test_an_invalid_value_that_released_versions_ignore_gets_a_warning(check, na
     assert settings and "expected " in warnings
 
 
-def test_a_guess_creates_no_unintended_administrator(check):
+def test_typo_correction_does_not_create_an_unintended_administrator(check):
     assert check(WARREN_DEFAULT_USERNAME="bob")[0] == check()[0]
     assert "default_user = bob" in check(WARREN_DEFAULT_USERNAME="bob", WARREN_DEFAULT_PASSWORD="other")[0]
     settings, warnings = check(
@@ -296,18 +297,18 @@ def test_a_guess_creates_no_unintended_administrator(check):
     assert "default_user = ann" in settings and warnings.count("sets that key") == 2
 
 
-def test_what_restricts_nothing_is_not_corrected(check):
+def test_misspelt_keys_that_restrict_nothing_are_not_corrected(check):
     settings, warnings = check(
         "mqtt.allow_anonymus = true", "web_mqtt.alow_origins.1 = *", "stomp.listners.tcp.1 = 1", "mqtt.prefech = 1",
         WARREN_LOOPBACK_USERS_GUST="false", WARREN_DEFAULT_PATH="/", WARREN_DEFAULT_USER_TAGS="administrator",
         WARREN_MQTT_HOST="broker", WARREN_MANAGEMENT_PORT="tcp://127.0.0.1:15672")
-    assert settings == check()[0] and not closures(warnings)
+    assert settings == check()[0] and not closed_listeners(warnings)
     assert "did you mean 'mqtt.prefetch'?" in warnings
 
 
-def test_a_misspelt_key_turns_no_protocol_on(check):
+def test_misspelt_key_does_not_enable_a_protocol(check):
     _, warnings = check("enabled_plugins = rabbitmq_stomp", "mqtt.listners.tcp.1 = 127.0.0.1:1")
-    assert closures(warnings) == {"the MQTT listener stays closed (127.0.0.1:1)"}
+    assert closed_listeners(warnings) == {"the MQTT listener stays closed (127.0.0.1:1)"}
 
 
 def test_a_misspelt_key_may_refer_to_a_variable(check):
@@ -336,8 +337,8 @@ def test_a_plugin_that_warren_lacks_gets_a_warning(check):
     assert warnings.count("\n") == 1 and "the plugin rabbitmq_message_deduplication has no effect" in warnings
 
 
-def test_the_list_of_plugins_may_be_pasted_from_its_file(check):
-    # The clash shows that MQTT is enabled. Without its plugin, the directory would get a warning.
+def test_enabled_plugins_accepts_the_erlang_list_syntax(check):
+    # The port clash shows that MQTT is enabled. Without the trust store plugin, its directory would cause a warning.
     _, warnings = check(
         "enabled_plugins = [rabbitmq_mqtt,rabbitmq_trust_store].", "trust_store.directory = t",
         "listeners.tcp.1 = 1883")

@@ -17,18 +17,18 @@ from debian_packages import program
 from local_cluster import OFFSET
 from single import BINARY, ROOT, free_port
 
-PLACE = ROOT / "Cluster/monitoring"
-SERVICES = yaml.safe_load((PLACE / "compose.yaml").read_text())["services"]
+MONITORING = ROOT / "Cluster/monitoring"
+SERVICES = yaml.safe_load((MONITORING / "compose.yaml").read_text())["services"]
 NODES = [name for name in SERVICES if name.startswith("warren-")]
-CONFIGURATION = (PLACE / "prometheus/prometheus.yml").read_text()
-ALERTS = (PLACE / "prometheus/alerts.yml").read_text()
+CONFIGURATION = (MONITORING / "prometheus/prometheus.yml").read_text()
+ALERTS = (MONITORING / "prometheus/alerts.yml").read_text()
 RULES = [rule for group in yaml.safe_load(ALERTS)["groups"] for rule in group["rules"]]
-DASHBOARD = json.loads((PLACE / "grafana/dashboards/warren.json").read_text())
+DASHBOARD = json.loads((MONITORING / "grafana/dashboards/warren.json").read_text())
 # The variables are replaced as Grafana does it when all nodes are selected.
 QUERIES = [
     target["expr"].replace("$node", ".+").replace("$__rate_interval", "1m")
     for panel in DASHBOARD["panels"] for target in panel.get("targets", [])]
-# The test kills nodes, so it has a cluster of its own.
+# The test kills nodes, so it uses its own cluster.
 OWN_OFFSET = OFFSET + 60
 
 
@@ -116,17 +116,17 @@ def prometheus(executable, kill, tmp_path):
 
 
 def test_promtool_accepts_the_rules_and_their_unit_tests_pass(executable):
-    promtool, place = executable.with_name("promtool"), PLACE / "prometheus"
-    run(promtool, "check", "config", place / "prometheus.yml")
-    run(promtool, "check", "rules", place / "alerts.yml")
-    run(promtool, "test", "rules", place / "alerts-test.yml")
-    cases = yaml.safe_load((place / "alerts-test.yml").read_text())["tests"]
+    promtool, directory = executable.with_name("promtool"), MONITORING / "prometheus"
+    run(promtool, "check", "config", directory / "prometheus.yml")
+    run(promtool, "check", "rules", directory / "alerts.yml")
+    run(promtool, "test", "rules", directory / "alerts-test.yml")
+    cases = yaml.safe_load((directory / "alerts-test.yml").read_text())["tests"]
     fired = {check["alertname"] for case in cases for check in case["alert_rule_test"] if "exp_alerts" in check}
     assert fired == {rule["alert"] for rule in RULES}
 
 
 @pytest.mark.parametrize("name", NODES)
-def test_a_node_accepts_its_settings(name):
+def test_compose_node_settings_pass_config_check(name):
     # Compose replaces ${NAME:-default}.
     variables = {
         key: re.sub(r"\$\{\w+:-(.*)\}", r"\1", value) for key, value in SERVICES[name]["environment"].items()}
@@ -139,17 +139,17 @@ def test_a_node_accepts_its_settings(name):
     assert [value for key, value in settings.items() if ".nodes." in key] == [f"{node}@{node}" for node in NODES]
 
 
-def test_the_services_fit_together():
+def test_compose_services_are_consistent_with_each_other():
     ports = [port.split(":") for service in SERVICES.values() for port in service["ports"]]
     assert {port[0] for port in ports} == {"127.0.0.1"}
     assert len({port[1] for port in ports}) == len(ports)
     for job in yaml.safe_load(CONFIGURATION)["scrape_configs"]:
         assert job["static_configs"] == [{"targets": [f"{node}:15672" for node in NODES]}]
     mounts = dict(volume.split(":")[:2] for service in SERVICES.values() for volume in service["volumes"])
-    assert all((PLACE / source).is_dir() for source in mounts if source.startswith("."))
+    assert all((MONITORING / source).is_dir() for source in mounts if source.startswith("."))
     build = SERVICES["warren-1"]["build"]
-    assert (PLACE / build["context"] / build["dockerfile"]).is_file()
-    provisioning = PLACE / "grafana/provisioning"
+    assert (MONITORING / build["context"] / build["dockerfile"]).is_file()
+    provisioning = MONITORING / "grafana/provisioning"
     provider, = yaml.safe_load((provisioning / "dashboards/warren.yaml").read_text())["providers"]
     assert provider["options"]["path"] == mounts["./grafana/dashboards"]
     source, = yaml.safe_load((provisioning / "datasources/prometheus.yaml").read_text())["datasources"]

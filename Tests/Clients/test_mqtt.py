@@ -25,14 +25,14 @@ from mqtt_wire import (
 from waiting import wait_for
 
 pytest_plugins = ["mqtt_clients"]
-sessions = pytest.mark.parametrize("expiry", [0, 3600], ids=["clean", "persistent"])
+both_session_types = pytest.mark.parametrize("expiry", [0, 3600], ids=["clean", "persistent"])
 
 
 # Messages
 
 @pytest.mark.parametrize("transport", ["tcp", "websockets"])
 @pytest.mark.parametrize("version, listed_as", [(V31, "MQTT 3-1"), (V311, "MQTT 3-1-1"), (V5, "MQTT 5-0")])
-def test_paho_exchanges_messages_at_every_qos(site, version, listed_as, transport):
+def test_paho_sends_and_receives_at_every_qos(site, version, listed_as, transport):
     subscriber = site.paho(0, client_id="subscriber", version=version, transport=transport).subscribe("a/+", 2)
     publisher = site.paho(1, client_id="publisher", version=version, transport=transport)
     for qos, payload in enumerate([b"", bytes(range(256)), b"x" * 100_000]):
@@ -45,7 +45,7 @@ def test_paho_exchanges_messages_at_every_qos(site, version, listed_as, transpor
         if each.get("vhost") == site.vhost} == {(name, "publisher"), (name, "subscriber")})
 
 
-@sessions
+@both_session_types
 def test_a_message_arrives_at_the_lower_of_both_qos_levels(site, expiry):
     subscribers = [site.connect(qos, f"s{qos}", session_expiry=expiry).subscribe("t", options=qos) for qos in range(3)]
     publisher = site.connect()
@@ -54,8 +54,8 @@ def test_a_message_arrives_at_the_lower_of_both_qos_levels(site, expiry):
         assert [each.take().qos for each in subscribers] == [min(published, granted) for granted in range(3)]
 
 
-@sessions
-def test_filters_follow_the_rules_of_mqtt(site, expiry):
+@both_session_types
+def test_topic_filters_match_as_mqtt_specifies(site, expiry):
     """A dot is an ordinary character, and a wildcard at the start does not match a topic that begins with `$`."""
     topics = ["a", "a/b", "a.b", "/a", "a/b/c", "a/v1.2", "$own/a", "long/" + "x" * 600]
     matches = {
@@ -71,7 +71,7 @@ def test_filters_follow_the_rules_of_mqtt(site, expiry):
         assert [subscriber.take().topic for _ in range(len(matches[each]) + 1)] == [*matches[each], "the/last/one"]
 
 
-@sessions
+@both_session_types
 def test_overlapping_subscriptions_get_one_copy(site, expiry):
     client = site.connect(0, "c", session_expiry=expiry).subscribe("a/#", options=1, subscription_ids=[7])
     client.subscribe("a/+", options=2, subscription_ids=[300])
@@ -85,7 +85,7 @@ def test_overlapping_subscriptions_get_one_copy(site, expiry):
     assert (message.qos, message.properties["subscription_ids"]) == (1, [7])
 
 
-@sessions
+@both_session_types
 def test_no_local_withholds_a_clients_own_messages(site, expiry):
     client = site.connect(0, "c", session_expiry=expiry).subscribe("t", options=1 | NO_LOCAL)
     client.publish("t", b"own")
@@ -93,14 +93,14 @@ def test_no_local_withholds_a_clients_own_messages(site, expiry):
     assert client.take().payload == b"other"
 
 
-def test_a_publisher_learns_that_nobody_subscribes(site):
+def test_publisher_gets_no_matching_subscribers_in_the_puback(site):
     publisher = site.connect(0)
     assert publisher.publish("t") == 0x10
     site.connect(1).subscribe("t")
     assert publisher.publish("t") == 0
 
 
-def test_paho_answers_a_request(site):
+def test_paho_request_and_response_keep_their_properties(site):
     service, caller = site.paho(0).subscribe("service"), site.paho(1).subscribe("replies/v1.0")
     pairs = [("b", "1"), ("a", "2"), ("b", "3")]
     caller.publish(
@@ -125,7 +125,7 @@ def test_topic_aliases_work_in_both_directions(site):
     assert successor.ending() == 0x82
 
 
-@sessions
+@both_session_types
 def test_the_clients_receive_maximum_is_respected(site, expiry):
     subscriber = site.connect(0, "c", session_expiry=expiry, receive_maximum=2).subscribe("t")
     publisher = site.connect(1)
@@ -137,7 +137,7 @@ def test_the_clients_receive_maximum_is_respected(site, expiry):
     assert subscriber.message().payload == b"3"
 
 
-@sessions
+@both_session_types
 def test_a_message_that_is_too_large_for_a_client_is_skipped(site, expiry):
     subscriber = site.connect(0, "c", session_expiry=expiry, maximum_packet_size=200).subscribe("t")
     publisher = site.connect(1)
@@ -149,7 +149,7 @@ def test_a_message_that_is_too_large_for_a_client_is_skipped(site, expiry):
 # Retained messages
 
 def retained(site, node, pattern, expiry=0):
-    """Returns the payloads that a new subscription gets, by topic. Live messages do not overtake them."""
+    """Returns the retained payloads that a new subscription gets, by topic. Live messages do not overtake them."""
     client, found = site.connect(node, session_expiry=expiry).subscribe(pattern, "end"), {}
     client.publish("end")
     while (message := client.take()).topic != "end":
@@ -159,7 +159,7 @@ def retained(site, node, pattern, expiry=0):
     return found
 
 
-@sessions
+@both_session_types
 def test_retained_messages_match_wildcards_on_every_node(site, expiry):
     publisher = site.connect(0)
     for topic, payload in [("a/1", b"old"), ("a/1", b"new"), ("a/2.x", b"2"), ("a/3", b"3"), ("b/1", b"b")]:
@@ -169,8 +169,8 @@ def test_retained_messages_match_wildcards_on_every_node(site, expiry):
     assert retained(site, 2, "+/1", expiry) == {"a/1": b"new", "b/1": b"b"}
 
 
-@sessions
-def test_the_retain_options_of_a_subscription(site, expiry):
+@both_session_types
+def test_subscription_retain_options_are_applied(site, expiry):
     publisher, client = site.connect(0), site.connect(1, "c", session_expiry=expiry)
     publisher.publish("t", b"kept", retain=True)
     assert client.subscribe("t", options=1 | RETAINED_IF_NEW).take().payload == b"kept"
@@ -205,7 +205,7 @@ def test_each_shared_subscription_gets_each_message_once(site):
     assert audit.payloads(15) == payloads
 
 
-def test_another_member_gets_what_a_lost_member_has_not_acknowledged(site):
+def test_shared_subscription_redelivers_unacknowledged_messages_of_a_lost_member(site):
     lost = site.connect(0).subscribe("$share/workers/jobs")
     site.connect(1).publish("jobs", b"job")
     lost.message()
@@ -237,7 +237,7 @@ def test_a_session_resumes_on_another_node_with_its_packet_ids(site, version):
     assert again[2].payload == b"later"
 
 
-@sessions
+@both_session_types
 def test_a_qos_2_message_that_is_repeated_on_another_node_arrives_once(site, expiry):
     subscriber, first = site.connect(2, "s", session_expiry=expiry).subscribe("t"), site.resume(0, "p")
     first.send("t", b"once", qos=2, id=9)
@@ -251,9 +251,9 @@ def test_a_qos_2_message_that_is_repeated_on_another_node_arrives_once(site, exp
     assert subscriber.payloads(2) == [b"once", b"same id"]
 
 
-@sessions
+@both_session_types
 @pytest.mark.parametrize("node", [0, 1], ids=["same node", "other node"])
-def test_a_second_connection_takes_the_client_id_over(site, expiry, node):
+def test_second_connection_takes_over_the_client_id(site, expiry, node):
     first = site.connect(0, "c", session_expiry=expiry).subscribe("t")
     second = site.connect(node, "c", clean=False, session_expiry=expiry)
     assert first.ending() == 0x8E
@@ -261,7 +261,7 @@ def test_a_second_connection_takes_the_client_id_over(site, expiry, node):
     second.ping()
 
 
-@sessions
+@both_session_types
 def test_a_clean_start_discards_the_session(site, expiry):
     site.resume(0, "c").subscribe("t").disconnect()
     publisher = site.connect(0)
@@ -273,7 +273,7 @@ def test_a_clean_start_discards_the_session(site, expiry):
     assert client.take().topic == "end"
 
 
-def test_a_session_expires_and_that_publishes_its_will(site):
+def test_session_expiry_publishes_a_delayed_will(site):
     watcher = site.connect(0).subscribe("will")
     client = site.resume(1, "c", session_expiry=1, will=Will("will", will_delay=3600))
     began = time.monotonic()
@@ -313,7 +313,7 @@ def test_a_will_is_published_unless_the_client_disconnects(site, version):
 
 @pytest.mark.parametrize("node", [1, 2], ids=["same node", "other node"])
 @pytest.mark.parametrize("code, expected", [(0, [b"later"]), (0x04, [b"gone", b"later"])], ids=["normal", "with will"])
-def test_a_disconnect_behind_other_packets_counts_when_the_client_reconnects(site, node, code, expected):
+def test_pipelined_disconnect_takes_effect_although_the_client_has_reconnected(site, node, code, expected):
     watcher = site.resume(0, "watcher").subscribe("will")
     old = site.resume(1, "c", will=Will("will"))
     # Each subscription waits for a commit, so the new connection arrives before the last of them is executed.
@@ -323,7 +323,7 @@ def test_a_disconnect_behind_other_packets_counts_when_the_client_reconnects(sit
     assert watcher.payloads(len(expected)) == expected
 
 
-def test_a_client_can_ask_for_its_will_when_it_disconnects(site):
+def test_disconnect_with_will_reason_code_publishes_the_will(site):
     watcher = site.resume(0, "watcher").subscribe("will")
     site.connect(1, will=Will("will", content_type="text/plain")).disconnect(0x04)
     assert watcher.take().properties == {"content_type": "text/plain"}
@@ -336,7 +336,7 @@ def test_a_will_waits_for_its_delay(site):
     assert watcher.take().payload == b"gone" and time.monotonic() - began > 0.9
 
 
-def test_a_client_that_returns_within_the_delay_cancels_its_will(site):
+def test_reconnect_within_the_will_delay_cancels_the_will(site):
     watcher = site.connect(0).subscribe("will")
     site.resume(1, "c", will=Will("will", b"cancelled", will_delay=3600)).close()
     # The end of the session would publish a will that was still waiting.

@@ -63,7 +63,7 @@ def test_an_offline_session_keeps_an_amqp_message(site, channel):
     assert site.resume(1, "c").take().payload == b"1"
 
 
-def test_a_topic_with_dots_survives_the_way_through_a_queue(site, channel):
+def test_topic_with_dots_survives_a_round_trip_through_a_queue(site, channel):
     bind(site, channel, "firmware.#")
     pairs = [("a", "1"), ("a", "2")]
     site.connect(0).publish("firmware/v1.2", qos=2, correlation_data=b"\xff", user_properties=pairs)

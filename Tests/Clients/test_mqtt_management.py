@@ -20,9 +20,9 @@ def warren(site, *arguments, node=0, user="guest"):
 
 
 def mqtt(site, *arguments, **options):
-    """Returns the output of a `warren mqtt` command for the site's virtual host, which must succeed."""
-    code, output, complaint = warren(site, "mqtt", *arguments, "--vhost", site.vhost, **options)
-    assert code == 0, complaint
+    """Returns the output of a `warren mqtt` command for the site's virtual host. The command must succeed."""
+    code, output, stderr = warren(site, "mqtt", *arguments, "--vhost", site.vhost, **options)
+    assert code == 0, stderr
     return output
 
 
@@ -43,7 +43,7 @@ def leave_backlog(site, client_id, count):
     publisher.disconnect()
 
 
-def test_reading_does_not_create_a_store(site):
+def test_listing_does_not_create_an_mqtt_store(site):
     assert (listed(site, "sessions"), listed(site, "retained")) == ([], [])
     assert mqtt(site, "clear-retained", "#") == "Deleted 0 retained messages.\n"
     assert warren(site, "mqtt", "delete-session", "nobody", "--vhost", site.vhost)[0] == 1
@@ -74,7 +74,7 @@ def test_sessions_are_listed_with_their_backlogs_on_every_node(site):
     assert site.cluster[0].get(f"queues/{site.vhost}") == []
 
 
-def test_a_deleted_session_loses_its_connection_and_its_messages(site):
+def test_deleting_a_session_disconnects_its_client_and_discards_its_messages(site):
     leave_backlog(site, "device", 2)
     client = site.resume(1, "device")
     mqtt(site, "delete-session", "device")
@@ -96,7 +96,7 @@ def test_retained_messages_are_listed_and_cleared_by_filter(site):
         assert status_of(site, "GET", f"warren/mqtt/{site.vhost}/retained?{query}") == 400, query
 
 
-def test_a_deleted_store_is_replaced_by_an_empty_one(site):
+def test_deleted_mqtt_store_is_replaced_by_an_empty_one(site):
     leave_backlog(site, "device", 1)
     client = site.resume(1, "other")
     mqtt(site, "delete-store")
@@ -105,7 +105,7 @@ def test_a_deleted_store_is_replaced_by_an_empty_one(site):
     assert not site.resume(2, "device").connack.is_session_present
 
 
-def test_the_leader_of_a_store_can_be_moved_without_disturbing_clients(site):
+def test_mqtt_store_leader_can_be_transferred_without_disturbing_clients(site):
     subscriber, publisher = site.resume(0, "subscriber").subscribe("t"), site.connect(1)
     for node in site.cluster.nodes:
         assert warren(site, "queue", "transfer", "amq.mqtt-store", node.name, "--vhost", site.vhost)[0] == 0
@@ -128,17 +128,17 @@ def test_only_administrators_read_payloads_or_change_anything(site, tag, reads):
         assert status_of(site, method, store + path, user) == 401, (method, path)
 
 
-def test_a_store_is_counted_once_in_the_metrics(own_site):
+def test_mqtt_store_is_counted_once_in_the_metrics(own_site):
     site = own_site(size=3)
     leave_backlog(site, "device", 3)
     assert site.connect().publish("state", b"12345", retain=True) < 0x80
-    # Nobody reports the store during an election.
+    # No node reports the MQTT store during an election.
     wait_for(lambda: [
         sum(metric(node, f"warren_mqtt_{name}") for node in site.cluster.nodes)
         for name in ("sessions", "connected_sessions", "queued_messages", "retained_messages")] == [1, 0, 3, 1])
 
 
-def test_the_status_of_the_cluster_covers_the_store(own_site):
+def test_cluster_status_includes_the_mqtt_store(own_site):
     site = own_site(size=3)
     leave_backlog(site, "device", 1)
     assert warren(site, "queue", "remove-member", "amq.mqtt-store", 3)[0] == 0
@@ -167,8 +167,8 @@ def test_sessions_and_retained_messages_survive_a_backup(own_site, tmp_path):
 
     mqtt(site, "delete-store")
     assert warren(site, "restore", file)[0] == 0
-    code, _, complaint = warren(site, "restore", file)
-    assert code == 0 and "already existed, and were not restored: 3" in complaint
+    code, _, stderr = warren(site, "restore", file)
+    assert code == 0 and "already existed, and were not restored: 3" in stderr
     assert listed(site, "status")[0]["queued_messages"] == 3 * count
     for client_id in ("first", "second", "worker"):
         client = site.resume(0, client_id)

@@ -1,4 +1,4 @@
-"""A Mosquitto bridge and MQTT.js with their default settings, and the habits of other MQTT clients."""
+"""A Mosquitto bridge and MQTT.js with their default settings, and behaviour seen in other MQTT clients."""
 import contextlib
 import json
 import os
@@ -67,7 +67,7 @@ def test_a_mosquitto_bridge_forwards_each_message_once(site, start_bridge, setti
     assert monitor.take().payload == b"0"
 
 
-def test_only_the_state_of_a_bridge_may_be_published_below_sys(site):
+def test_only_bridge_state_topics_may_be_published_under_sys(site):
     client, user = site.connect(), f"edge-{site.vhost}"
     for topic in ("$SYS/broker/uptime", "$SYS/broker/connection/a/b/state", "$SYS/broker/connection/a/state/b"):
         assert client.publish(topic) == 0x87
@@ -97,7 +97,7 @@ def test_mqtt_js_exchanges_messages(site, scheme, version, qos):
     assert report == {"errors": [], "acknowledged": 100, "received": list(range(100))}
 
 
-def test_a_burst_of_mqtt_js_may_exceed_the_receive_maximum(site):
+def test_mqtt_js_burst_may_exceed_the_receive_maximum(site):
     report = run_mqtt_js(f"mqtt://127.0.0.1:{site.cluster[0].mqtt}", site.user, V5, 1, 5_000)
     assert report == {"errors": [], "acknowledged": 5_000, "received": list(range(5_000))}
 

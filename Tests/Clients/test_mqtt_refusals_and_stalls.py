@@ -25,7 +25,7 @@ def store_of(site, node=0):
     return site.cluster[node].get(f"warren/mqtt/{site.vhost.replace('/', '%2F')}")
 
 
-def test_a_refusal_frees_the_packet_identifier(site):
+def test_refused_publish_frees_its_packet_identifier(site):
     bind_full_queue(site, "t")
     subscriber, publisher = site.resume(1, "subscriber").subscribe("t", options=2), site.resume(0, "publisher")
     assert publisher.publish("t", b"on", qos=2, id=7) == 0x97
@@ -34,7 +34,7 @@ def test_a_refusal_frees_the_packet_identifier(site):
     assert subscriber.payloads(2) == [b"on", b"on"]
 
 
-def test_a_device_that_forgets_its_state_loses_no_message(site):
+def test_reused_packet_identifier_without_the_dup_flag_is_a_new_message(site):
     subscriber, publisher = site.resume(1, "subscriber").subscribe("t", options=2), site.resume(0, "device")
     publisher.send("t", b"before", qos=2, id=1)
     publisher.expect(PUBREC)
@@ -43,7 +43,7 @@ def test_a_device_that_forgets_its_state_loses_no_message(site):
     assert subscriber.payloads(2) == [b"before", b"after"]
 
 
-def test_a_repetition_is_refused_with_its_original(site):
+def test_duplicate_of_a_refused_publish_is_also_refused(site):
     bind_full_queue(site, "t")
     publisher = site.resume(0, "publisher")
     body = b"\x00\x01t\x00\x05\x00x"
@@ -53,7 +53,7 @@ def test_a_repetition_is_refused_with_its_original(site):
     publisher.expect(PUBCOMP)
 
 
-def test_an_earlier_version_is_disconnected_so_that_it_resends(site):
+def test_mqtt_311_publisher_is_disconnected_when_its_message_is_refused(site):
     bind_full_queue(site, "t")
     publisher = site.connect(version=V311)
     publisher.send("t")
@@ -63,7 +63,7 @@ def test_an_earlier_version_is_disconnected_so_that_it_resends(site):
 
 
 @pytest.mark.parametrize("has_store", [True, False])
-def test_a_node_that_was_paused_stores_for_subscriptions_that_it_has_missed(site, has_store):
+def test_resumed_node_routes_to_subscriptions_created_while_it_was_paused(site, has_store):
     if has_store:
         site.resume(0, "earlier").subscribe("other")
     # With another subscriber, the message is not unroutable.
@@ -80,7 +80,7 @@ def test_a_node_that_was_paused_stores_for_subscriptions_that_it_has_missed(site
     assert subscriber.take().payload == b"after the SUBACK"
 
 
-def test_a_failover_of_the_store_does_not_bypass_the_alternate_exchange(own_site):
+def test_mqtt_store_failover_does_not_bypass_the_alternate_exchange(own_site):
     site = own_site(size=3)
     site.resume(0, "device").subscribe("other").disconnect()
     leader = site.cluster.named(store_of(site)["leader"])
@@ -112,7 +112,7 @@ def test_a_mandatory_message_without_a_subscriber_is_returned_while_a_node_is_do
             assert (returned.method.routing_key, returned.body) == ("nobody", b"%d" % number)
 
 
-def test_a_dead_letter_without_a_subscriber_stays_while_a_node_is_down(own_site):
+def test_dead_letter_without_a_subscriber_is_kept_while_a_node_is_down(own_site):
     site = own_site(size=3)
     site.resume(0, "device").subscribe("known").disconnect()
     survivor, _, lost = site.cluster.nodes
@@ -140,7 +140,7 @@ def test_the_search_for_retained_messages_is_bounded(site, is_persistent):
     assert client.subscribe("device/+/none", "device/7/+").take().topic == "device/7/status"
 
 
-def test_a_burst_for_many_sessions_is_cut_into_entries_and_stays_in_order(site):
+def test_burst_for_many_sessions_is_stored_completely_and_in_order(site):
     sessions, count = 200, 900
     for number in range(sessions):
         site.resume(number % 3, f"device-{number}").subscribe("all").disconnect()
@@ -152,7 +152,7 @@ def test_a_burst_for_many_sessions_is_cut_into_entries_and_stays_in_order(site):
     assert site.resume(2, "device-7").payloads(count) == [b"%d" % id for id in range(1, count + 1)]
 
 
-def test_pings_do_not_let_deliveries_into_a_full_socket(own_site):
+def test_pings_do_not_bypass_the_mailbox_limit_of_a_slow_subscriber(own_site):
     site = own_site("mqtt.mailbox_soft_limit=10")
     subscriber, publisher = site.connect().subscribe("t", options=0), site.connect()
     for _ in range(600):
@@ -175,7 +175,7 @@ def test_long_filters_count_against_the_limit_of_a_session(own_site):
 
 
 @pytest.mark.parametrize("options", [{}, {"clean": False}, {"clean": False, "session_expiry": 1}])
-def test_a_user_without_permissions_cannot_touch_the_session_of_another(site, options):
+def test_user_without_permissions_cannot_take_over_another_users_session(site, options):
     owner = site.resume(0, "device").subscribe("t")
     site.add_user(f"nobody-{site.vhost}", **NOTHING)
     stranger = site.open(1)
@@ -186,7 +186,7 @@ def test_a_user_without_permissions_cannot_touch_the_session_of_another(site, op
 
 
 @pytest.mark.parametrize("is_deleted", [False, True])
-def test_a_will_is_discarded_with_the_permission_for_it(site, is_deleted):
+def test_will_is_discarded_when_its_user_loses_permission(site, is_deleted):
     user = f"device-{site.vhost}"
     site.add_user(user)
     monitor = site.resume(0, "monitor").subscribe("wills/#")
@@ -202,7 +202,7 @@ def test_a_will_is_discarded_with_the_permission_for_it(site, is_deleted):
 
 
 @pytest.mark.parametrize("client_id, wildcard", [("*", "+"), ("#", "#"), ("a.*", "a/+")])
-def test_a_client_identifier_cannot_stand_for_a_wildcard(site, client_id, wildcard):
+def test_client_id_in_a_topic_permission_is_not_treated_as_a_wildcard(site, client_id, wildcard):
     user = f"device-{site.vhost}"
     site.add_user(user)
     own = "^devices[.]{client_id}([.]|$)"

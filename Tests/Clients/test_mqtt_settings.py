@@ -23,7 +23,7 @@ def login_of(site, client_id):
 
 # Logins
 
-def test_nothing_listens_unless_it_is_configured(node):
+def test_mqtt_listener_is_closed_by_default(node):
     assert not [each for each in node().get("overview")[1]["listeners"] if "mqtt" in each["protocol"]]
 
 
@@ -32,7 +32,7 @@ def test_nothing_listens_unless_it_is_configured(node):
     ({"authentication_method": "SCRAM-SHA-256"}, 0x8C), ({"version": V311, "clean": False}, 2), ({"version": V31}, 2),
     ({"version": 6}, 1)],
     ids=["vhost", "vhost in 3.1.1", "enhanced authentication", "session without id", "no id in 3.1", "version"])
-def test_a_refused_connection_gets_its_code(site, options, code):
+def test_refused_connection_gets_the_matching_connack_code(site, options, code):
     client = site.open()
     assert client.try_connect(**options).code == code and client.ending() is None
 
@@ -66,7 +66,7 @@ def test_the_virtual_host_comes_from_the_user_name_the_port_or_the_setting(own_s
     ((), "guest"), (("anonymous_login_user=device", "anonymous_login_pass=guest"), "device"),
     (("mqtt.allow_anonymous=false",), None), (("anonymous_login_user=none",), None)],
     ids=["default", "other user", "off", "no user"])
-def test_an_anonymous_login(own_site, settings, user):
+def test_anonymous_login_uses_the_configured_user_or_is_refused(own_site, settings, user):
     site = own_site(*settings)
     site.add_user("device")
     assert site.open().try_connect("c", user=None).code == (0 if user else 0x86)
@@ -74,7 +74,7 @@ def test_an_anonymous_login(own_site, settings, user):
 
 
 def test_a_remote_client_is_not_logged_in_as_guest(node):
-    """The PROXY header names an address that is reserved for documentation, and nothing connects to it."""
+    """The PROXY header carries an address that is reserved for documentation. Nothing connects to that address."""
     port = free_port()
     node(f"mqtt.listeners.tcp.1=127.0.0.1:{port}", "mqtt.proxy_protocol=true")
     for source, code in [("127.0.0.1", 0), ("192.0.2.1", 0x86)]:
@@ -106,7 +106,7 @@ def test_paho_logs_in_with_a_certificate(own_site, tmp_path):
 
 # Permissions
 
-def confine(site, exchange="amq.topic"):
+def add_restricted_user(site, exchange="amq.topic"):
     """Creates a user whose clients may use only their own topics, and returns its MQTT user name."""
     name, own = f"device-{site.vhost.strip('/')}", r"^devices\.{client_id}\."
     site.add_user(name)
@@ -114,8 +114,8 @@ def confine(site, exchange="amq.topic"):
     return f"{site.vhost}:{name}"
 
 
-def test_topic_permissions_can_name_the_client_id(site):
-    user = confine(site)
+def test_topic_permissions_can_use_the_client_id_variable(site):
+    user = add_restricted_user(site)
     for client_id in ("one", "two"):
         client = site.connect(0, client_id, user=user).subscribe(f"devices/{client_id}/#")
         assert client.publish(f"devices/{client_id}/state") == 0
@@ -132,30 +132,30 @@ def test_topic_permissions_can_name_the_client_id(site):
 @pytest.mark.parametrize("exchange", ["missing", "amq.fanout"])
 def test_topic_permissions_apply_without_a_topic_exchange(own_site, exchange):
     site = own_site(f"mqtt.exchange={exchange}", "mqtt.disconnect_on_unauthorized=false")
-    user = confine(site, exchange)
+    user = add_restricted_user(site, exchange)
     client = site.connect(0, "one", user=user).subscribe("devices/one/#")
     assert (client.try_subscribe("#"), client.publish("devices/two/state")) == ([0x87], 0x87)
     assert client.publish("devices/one/state") == 0 and client.take().topic == "devices/one/state"
     assert site.open().try_connect("two", user=user, will=Will("devices/one/state")).code == 0x87
 
 
-def test_another_user_gets_only_the_backlog_that_it_may_read(site):
-    user, topics = confine(site), ["devices/one/first", "secret", "devices/one/last"]
+def test_user_taking_over_a_session_gets_only_the_backlog_that_it_may_read(site):
+    user, topics = add_restricted_user(site), ["devices/one/first", "secret", "devices/one/last"]
     session = {"clean": False, "session_expiry": 600}
     owner, publisher = site.connect(0, "one", **session).subscribe("devices/one/#", "secret"), site.connect()
     for topic in topics:
         assert publisher.publish(topic) == 0 and owner.message().topic == topic
     owner.unsubscribe("secret")
     owner.disconnect()
-    # This connection ends before the second message is due, and must not make the backlog the user's own.
+    # This connection ends before the second message is due. It must not mark the backlog as authorized for this user.
     site.connect(1, "one", user=user, receive_maximum=1, **session).disconnect()
     client = site.connect(2, "one", user=user, **session)
     assert [client.take().topic, client.take().topic] == [topics[0], topics[2]]
 
 
-def test_a_refusal_can_leave_the_connection_open(own_site):
+def test_refusal_keeps_the_connection_open_if_disconnect_on_unauthorized_is_off(own_site):
     site = own_site("mqtt.disconnect_on_unauthorized=false")
-    user = confine(site)
+    user = add_restricted_user(site)
     client, watcher = site.connect(0, "one", user=user), site.connect().subscribe("#")
     assert client.try_subscribe("devices/two/#", "devices/one/#") == [0x87, 1]
     assert site.connect(0, "old", user=user, version=V311).try_subscribe("#") == [0x80]
@@ -163,7 +163,7 @@ def test_a_refusal_can_leave_the_connection_open(own_site):
     assert watcher.take().topic == "devices/one/state"
 
 
-def test_the_permissions_for_rabbitmqs_queue_names_are_enough(site):
+def test_permissions_written_for_rabbitmq_subscription_queue_names_are_sufficient(site):
     queues = "^mqtt-subscription-oneqos[01]$"
     site.add_user("narrow", configure=queues, write=queues, read=rf"{queues}|^amq\.topic$")
     for qos in range(3):
@@ -172,7 +172,7 @@ def test_the_permissions_for_rabbitmqs_queue_names_are_enough(site):
 
 
 def test_a_resumed_session_needs_the_permissions_for_its_subscriptions(site):
-    user = confine(site)
+    user = add_restricted_user(site)
     site.resume(0, "c").subscribe("secret").disconnect()
     site.connect().publish("secret")
     client = site.open(1)
@@ -198,7 +198,7 @@ def test_a_client_that_exceeds_an_announced_limit_is_disconnected(own_site):
     site = own_site(
         "mqtt.receive_maximum=2", "mqtt.topic_alias_maximum=3", "mqtt.max_packet_size_authenticated=2000",
         "mqtt.max_packet_size_unauthenticated=200")
-    large, aliased, eager, early = site.connect(), site.connect(), site.connect(), site.open()
+    large, aliased, eager, unauthenticated = site.connect(), site.connect(), site.connect(), site.open()
     large.publish("t", b"x" * 1990)
     large.send("t", b"x" * 2000)
     aliased.publish("t", topic_alias=3)
@@ -208,13 +208,13 @@ def test_a_client_that_exceeds_an_announced_limit_is_disconnected(own_site):
         eager.expect(PUBREC)
     eager.send("t", qos=2)
     assert [each.ending() for each in (large, aliased, eager)] == [0x95, 0x94, 0x93]
-    early.write(connect_packet("c" * 200))
-    early.ending()
-    assert all(each.code for each in early.kept)
+    unauthenticated.write(connect_packet("c" * 200))
+    unauthenticated.ending()
+    assert all(each.code for each in unauthenticated.kept)
     wait_for(lambda: re.search(r"the limit of 200\b", site.cluster.log()))
 
 
-def test_a_silent_client_is_disconnected_with_its_will(site):
+def test_keep_alive_timeout_disconnects_the_client_and_publishes_its_will(site):
     watcher, client = site.connect(0).subscribe("will"), site.connect(1, keep_alive=1, will=Will("will"))
     assert client.ending() == 0x8D and watcher.take().payload == b"gone"
 
@@ -229,7 +229,7 @@ def test_a_bad_packet_closes_only_its_connection(site, packet, code):
     other.ping()
 
 
-def test_the_subscription_limit(own_site):
+def test_subscriptions_beyond_the_limit_are_refused(own_site):
     site = own_site("mqtt.max_subscriptions=2")
     client = site.connect()
     assert client.try_subscribe("a", "b", "c", "a") == [1, 1, 0x97, 1]
@@ -239,7 +239,7 @@ def test_the_subscription_limit(own_site):
 
 
 @pytest.mark.parametrize("setting", ["max_messages=2", "max_size_bytes=2500"])
-def test_the_retained_message_limits(own_site, setting):
+def test_retained_messages_beyond_the_limits_are_refused(own_site, setting):
     client = own_site(f"mqtt.retained_message_store.{setting}").connect()
 
     def is_refused(topic, size=1000):
@@ -255,7 +255,7 @@ def test_a_full_session_refuses_messages(own_site, setting):
     site.resume(0, "c").subscribe("t").disconnect()
     publisher, old = site.connect(), site.connect(version=V311)
     assert [publisher.publish("t", b"%d" % qos, qos) for qos in (1, 2, 1, 2)] == [0, 0, 0x97, 0x97]
-    # MQTT 3.1.1 has no refusal, so the message stays unacknowledged.
+    # MQTT 3.1.1 has no negative acknowledgement, so the message stays unacknowledged.
     old.send("t")
     assert old.send("other") == old.expect(PUBACK).id
     subscriber = site.resume(0, "c")
@@ -264,7 +264,7 @@ def test_a_full_session_refuses_messages(own_site, setting):
     assert subscriber.take().payload == b"room"
 
 
-def test_a_full_session_can_drop_messages_instead(own_site):
+def test_full_session_drops_messages_with_drop_publish_overflow(own_site):
     site = own_site("mqtt.max_queued_messages=2", "mqtt.session_overflow=drop-publish")
     site.resume(0, "full").subscribe("t").disconnect()
     publisher = site.connect()
@@ -287,7 +287,7 @@ def test_a_clean_session_that_falls_too_far_behind_is_disconnected(own_site):
 
 @pytest.mark.parametrize("has_store", [False, True], ids=["without a store", "with a store"])
 def test_clean_sessions_write_nothing_to_any_log(own_site, has_store):
-    """The metadata is in the same log files as the store."""
+    """The metric covers the metadata and the MQTT store, which share the same log files."""
     site = own_site(size=3)
 
     def written():
@@ -305,5 +305,5 @@ def test_clean_sessions_write_nothing_to_any_log(own_site, has_store):
 
     if has_store:
         site.resume(0, "persistent").subscribe("other").disconnect()
-    # Writes from the start of the cluster may still be under way, and gateways attach to the store when first used.
+    # Retry, because startup writes may still be in progress and a gateway attaches to the MQTT store on first use.
     wait_for(use_clean_sessions)

@@ -1,4 +1,4 @@
-"""The MQTT store with stalled, forgetful and very many subscribers, and when it is full."""
+"""The MQTT store with subscribers that stall, omit acknowledgements or are very many, and when the store is full."""
 import os
 
 import pytest
@@ -14,15 +14,15 @@ def store_of(site):
     return site.cluster[0].get(f"warren/mqtt/{site.vhost.replace('/', '%2F')}")
 
 
-def await_new_rules(site):
-    """A new cluster needs a moment to enable its features."""
+def await_feature_flags(site):
+    """A new cluster needs a moment to enable its feature flags."""
     wait_for(lambda: all(flag["state"] == "enabled" for flag in site.cluster[0].get("feature-flags")))
 
 
 @pytest.mark.parametrize("is_retained", [False, True])
 def test_the_subscribers_of_a_large_message_share_one_copy(own_site, is_retained):
     site, firmware, count = own_site(), os.urandom(4 << 20), 60
-    await_new_rules(site)
+    await_feature_flags(site)
     node, publisher = site.cluster[0], site.connect()
     # A client with one unacknowledged message keeps the large one waiting, wherever the node holds it.
     options = {"receive_maximum": 1} if is_retained else {"receive_maximum": 1, "clean": False, "session_expiry": 60}
@@ -44,8 +44,8 @@ def test_the_subscribers_of_a_large_message_share_one_copy(own_site, is_retained
     assert peak_mebibytes(node) - before < 100
 
 
-def test_large_messages_reach_every_node_across_a_change_of_the_leader(site):
-    await_new_rules(site)
+def test_large_messages_reach_every_node_across_a_leader_change(site):
+    await_feature_flags(site)
     payloads = [os.urandom(100_000) for _ in range(30)]
     devices = [site.resume(number % 3, f"device-{number}").subscribe("t/#") for number in range(6)]
     assert publish_all(site.connect(), [(f"t/{number}", each) for number, each in enumerate(payloads)], True) == 30
@@ -59,7 +59,7 @@ def test_large_messages_reach_every_node_across_a_change_of_the_leader(site):
         assert site.connect(node).subscribe("t/#").payloads(30) == payloads
 
 
-def test_stalled_sessions_leave_a_healthy_one_its_window(own_site):
+def test_stalled_sessions_do_not_shrink_the_window_of_a_healthy_session(own_site):
     site = own_site()
     for number in range(100):
         stalled = site.keep(slow_reader(site.cluster[0].mqtt))
@@ -72,7 +72,7 @@ def test_stalled_sessions_leave_a_healthy_one_its_window(own_site):
     assert [healthy.message().payload for _ in range(100)] == [b"%d" % number for number in range(100)]
 
 
-def test_one_missing_acknowledgement_takes_only_its_own_bytes(site):
+def test_one_missing_acknowledgement_does_not_block_later_messages(site):
     client = site.resume(1, "client").subscribe("t")
     payloads = [b"%d" % number + bytes(20_000) for number in range(200)]
     assert publish_all(site.connect(), [("t", each) for each in payloads]) == 200
@@ -81,8 +81,8 @@ def test_one_missing_acknowledgement_takes_only_its_own_bytes(site):
 
 
 @pytest.mark.long
-def test_a_client_that_blocks_its_session_is_disconnected_and_then_gets_the_message_again(site):
-    await_new_rules(site)
+def test_client_that_blocks_its_session_is_disconnected_and_gets_a_redelivery(site):
+    await_feature_flags(site)
     client, slow = site.resume(1, "client").subscribe("t"), site.resume(2, "slow", receive_maximum=1).subscribe("t")
     payloads = [b"%d" % number for number in range(1100)]
     assert publish_all(site.connect(), [("t", each) for each in payloads]) == 1100
@@ -91,13 +91,13 @@ def test_a_client_that_blocks_its_session_is_disconnected_and_then_gets_the_mess
     client.stream.settimeout(60)
     assert client.ending() == 0x97 and "blocks its session" in site.cluster[1].log()
     assert site.resume(0, "client").payloads(77) == payloads[:1] + payloads[1024:]
-    # A client without a free slot is only slow.
+    # A client that has reached its receive maximum is only slow, and stays connected.
     assert slow.payloads(3) == payloads[:3]
 
 
 def test_subscribing_again_neither_fills_a_session_nor_blocks_publishers(own_site):
     site, count = own_site("mqtt.max_queued_messages=2000"), 3000
-    await_new_rules(site)
+    await_feature_flags(site)
     publisher = site.connect()
     assert publish_all(publisher, [(f"site/{number}", b"x") for number in range(count)], retain=True) == count
     for _ in range(5):
@@ -107,9 +107,9 @@ def test_subscribing_again_neither_fills_a_session_nor_blocks_publishers(own_sit
     assert site.cluster[0].delete("warren/mqtt/%2F/retained?filter=site%2F%23") == {"removed": count}
 
 
-def test_many_retained_messages_are_cleared_in_several_entries(own_site):
+def test_clearing_many_retained_messages_uses_several_log_entries(own_site):
     site, count = own_site(), 10_000
-    await_new_rules(site)
+    await_feature_flags(site)
     topics = [f"{'ab'[number % 2]}/{number}" for number in range(count)]
     assert publish_all(site.connect(), [(topic, b"x") for topic in topics], retain=True) == count
     before = store_of(site)["last_index"]
@@ -118,7 +118,7 @@ def test_many_retained_messages_are_cleared_in_several_entries(own_site):
 
 
 def test_retained_messages_of_overlapping_replays_keep_their_order_and_options(site):
-    """Each replay has more than one page, and the first still waits for an acknowledgement when the others begin."""
+    """Each replay has several pages, and the first replay still awaits an acknowledgement when the others begin."""
     expected = [(f"{name}/{number}", qos) for name, qos in [("a", 1), ("b", 0), ("c", 1)] for number in range(2500)]
     assert publish_all(site.connect(), [(topic, b"x") for topic, _ in expected], retain=True) == len(expected)
     reader = site.connect(receive_maximum=100).subscribe("a/#").subscribe("b/#", options=0).subscribe("c/#")
@@ -128,7 +128,7 @@ def test_retained_messages_of_overlapping_replays_keep_their_order_and_options(s
 
 def test_a_full_store_accepts_a_clean_client_with_a_will(own_site):
     site = own_site()
-    await_new_rules(site)
+    await_feature_flags(site)
     monitor = site.connect().subscribe("will")
     assert 5000 < publish_all(site.connect(), ((f"{number}" + "/" * 255, b"x") for number in range(7000)), True) < 7000
     site.connect(0, "device", will=Will("will")).close()
@@ -136,9 +136,9 @@ def test_a_full_store_accepts_a_clean_client_with_a_will(own_site):
     assert store_of(site)["free_bytes"] == metric(site.cluster[0], "warren_mqtt_store_free_bytes") == 0
 
 
-def test_a_retained_qos_0_message_without_room_removes_the_old_one_and_is_logged(own_site):
+def test_retained_qos_0_message_over_the_limit_removes_the_old_one_and_is_logged(own_site):
     site = own_site("mqtt.retained_message_store.max_size_bytes=100")
-    await_new_rules(site)
+    await_feature_flags(site)
     publisher = site.connect()
     assert publisher.publish("state", b"old", retain=True) < 0x80
     publisher.send("state", bytes(200), qos=0, retain=True)
@@ -146,8 +146,8 @@ def test_a_retained_qos_0_message_without_room_removes_the_old_one_and_is_logged
     wait_for(lambda: "message for 'state' in virtual host '/' was not retained" in site.cluster[0].log())
 
 
-def test_operators_see_backlogs_in_bytes(site):
-    await_new_rules(site)
+def test_api_reports_session_backlogs_in_bytes(site):
+    await_feature_flags(site)
     for name, filter in [("many", "small"), ("large", "large"), ("worker", "$share/g/large")]:
         site.resume(0, name).subscribe(filter).disconnect()
     assert publish_all(site.connect(1), [("small", b"x")] * 5 + [("large", bytes(10_000))]) == 6

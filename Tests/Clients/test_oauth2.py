@@ -83,7 +83,7 @@ def valid_tokens(provider):
 
 
 def invalid_tokens(provider):
-    """Each token with the reason that the log gives."""
+    """Returns each invalid token with the reason that the log must give."""
     token, now = provider.token, int(time.time())
     head, _, signature = token().split(".")
     public = provider.keys["pem"].file.read_bytes()
@@ -115,7 +115,7 @@ def invalid_tokens(provider):
 
 
 def scope_cases():
-    """The claims, an operation, and whether it is allowed."""
+    """Returns cases of claims, an operation, and whether the claims allow the operation."""
     detail = {"type": "broker", "actions": ["configure"], "locations": ["cluster:rabbit*/vhost:%2F/queue:rar-*"]}
 
     def scope(*scopes, **claims):
@@ -195,7 +195,7 @@ def test_scopes_decide_operations(shared):
 
 
 @pytest.mark.parametrize("protocol", ADAPTERS, ids=lambda each: each.name)
-def test_every_protocol_takes_a_token(shared, protocol, dial):
+def test_every_protocol_accepts_a_token(shared, protocol, dial):
     server, provider, ports = shared
     port, queue = ports.get(protocol.name, server.amqp), f"q-{protocol.name}"
     assert server.put(f"queues/%2F/{queue}", protocol.queue)[0] == 201
@@ -210,7 +210,7 @@ def test_every_protocol_takes_a_token(shared, protocol, dial):
 
 def test_a_connection_is_closed_at_expiry_unless_its_token_is_renewed(shared):
     server, provider, _ = shared
-    # Signing starts a process, which must not use up the time of the short token.
+    # Signing starts a process, so sign the renewal first to avoid using up the short token's lifetime.
     renewal = provider.token()
     expiry = int(time.time()) + 4
     token = provider.token(exp=expiry, scope="rabbitmq.read:*/*")
@@ -225,7 +225,7 @@ def test_a_connection_is_closed_at_expiry_unless_its_token_is_renewed(shared):
 
 
 @pytest.mark.parametrize("claims", [{"sub": "bob"}, {"exp": 1}], ids=["other user", "expired"])
-def test_a_renewal_with_an_unfit_token_closes_the_connection(shared, claims):
+def test_renewal_with_an_expired_token_or_another_subject_closes_the_connection(shared, claims):
     server, provider, _ = shared
     connection = connect(server, provider.token())
     with pytest.raises(pika.exceptions.ConnectionClosedByBroker):
@@ -243,7 +243,7 @@ def test_a_stream_client_renews_its_token_under_any_user_name(node, provider):
             assert client.request(stream_wire.SASL_AUTHENTICATE, stream_wire.text("PLAIN") + login)[0] == code
 
 
-def test_unknown_key_ids_share_one_download_and_rotation_follows(node, provider):
+def test_unknown_key_ids_share_one_jwks_download_and_rotated_keys_are_picked_up(node, provider):
     server = node(*settings(provider))
     old = provider.token()
     tokens = [provider.token(header={"kid": f"unknown-{n}"}, sign=lambda _: b"x") for n in range(40)]
@@ -272,8 +272,8 @@ def test_a_withdrawn_key_stops_working_and_an_outage_keeps_the_keys(node, provid
 
 
 @pytest.mark.parametrize("seconds", [2, pytest.param(70, marks=pytest.mark.long)])
-def test_an_outage_of_the_provider_ends_no_client(node, provider, seconds):
-    """The node tries one download a second. The long outage outlasts everything that the node caches."""
+def test_provider_outage_disconnects_no_client(node, provider, seconds):
+    """The node tries one download per second. The long outage lasts longer than all of the node's caches."""
     ports = {each.name: free_port() for each in ADAPTERS if each.prefix}
     listeners = [line for each in ADAPTERS if each.prefix for line in each.listener(ports[each.name])]
     server, token = node(*settings(provider, {"jwks_refresh_interval": 1000}), *listeners), provider.token()
@@ -307,7 +307,7 @@ def test_an_untrusted_provider_fails_closed(node, provider):
     connect(server, "guest", "guest").close()
 
 
-def test_a_key_file_that_is_no_key_stops_the_start(provider, tmp_path):
+def test_invalid_signing_key_file_stops_the_start(provider, tmp_path):
     (tmp_path / "key").write_text(json.dumps({"kty": "oct", "k": ""}))
     lines = [*settings(provider, {"signing_keys.a": tmp_path / "key"}), f"data_dir={tmp_path / 'data'}"]
     result = subprocess.run(

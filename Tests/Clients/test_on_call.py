@@ -1,4 +1,4 @@
-"""What an operator on call relies on: parked messages in sight, a login from the environment, and `warren diagnose`."""
+"""What an on-call operator relies on: visible parked messages, a login from the environment, and `warren diagnose`."""
 import json
 import os
 import re
@@ -22,7 +22,7 @@ def command(*arguments, **variables):
 
 @pytest.fixture(scope="module")
 def other(tmp_path_factory):
-    """A broker besides the local cluster, and the variables that name it."""
+    """A broker outside the local cluster, and the environment variables that select it."""
     directory = tmp_path_factory.mktemp("other")
     node = Node(
         directory, "cluster_name=other", "heartbeat=47", "mqtt.default_user=ops", *map("=".join, SECRETS.items()))
@@ -35,7 +35,7 @@ def other(tmp_path_factory):
         node.stop()
 
 
-def test_parked_messages_are_in_sight_until_their_queue_is_deleted(connect, name):
+def test_parked_messages_are_reported_until_their_queue_is_deleted(connect, name):
     def parked(node):
         return ask("warren/health", node).get("parked_queues", {}).get("queues", [])
 
@@ -64,15 +64,15 @@ def test_parked_messages_are_in_sight_until_their_queue_is_deleted(connect, name
     assert entry not in parked(1)
 
 
-def test_the_environment_names_the_node_and_the_login_but_options_win(other):
+def test_environment_selects_the_node_and_login_unless_options_override_it(other):
     _, variables = other
     assert command("status", **variables).stdout.startswith("Cluster other,")
     assert "refuses user or password" in command("user", "list", "--password", "guest", **variables).stderr
     assert command("user", "list", "--user", "guest", **variables).returncode == 0
 
 
-def test_another_cluster_never_gets_the_login(other):
-    """The local cluster would refuse it."""
+def test_environment_login_is_never_sent_to_another_cluster(other):
+    """The local cluster would refuse that login, so a success shows that it was not sent."""
     _, variables = other
     for arguments in (["status", "--node", f"127.0.0.1:{http_port(1)}"], ["local", "status"]):
         assert "as seen by warren-" in command(*arguments, **variables).stdout
@@ -86,7 +86,7 @@ def test_an_unused_login_is_reported(other):
     assert done.returncode == 1 and "WARREN_PASSWORD is not read" in done.stderr
 
 
-def test_unusable_variables_are_named_but_not_quoted(other):
+def test_invalid_variable_is_reported_without_its_value(other):
     _, variables = other
     address = variables["WARREN_NODE"]
     for variable, value in [("WARREN_NODE", f"http://ops:hush@{address}"), ("WARREN_NODE", f"{address},{address}"),
@@ -95,12 +95,12 @@ def test_unusable_variables_are_named_but_not_quoted(other):
         assert done.returncode == 64 and variable in done.stderr and "hush" not in done.stderr
 
 
-def test_a_server_does_not_take_the_variables_for_settings(other):
+def test_server_does_not_treat_client_variables_as_settings(other):
     plain, done = command("config", "check"), command("config", "check", **other[1])
     assert (done.returncode, done.stdout, done.stderr) == (0, plain.stdout, plain.stderr)
 
 
-def test_a_diagnosis_is_private_and_has_no_secret(other, tmp_path):
+def test_diagnosis_file_is_private_and_contains_no_secret(other, tmp_path):
     node, variables = other
     upstream = {"value": {"uri": f"amqp://ops:hush-ops@127.0.0.1:{node.amqp}"}}
     assert node.put("parameters/federation-upstream/%2F/up", upstream)[0] == 201
@@ -123,7 +123,7 @@ def test_only_administrators_get_the_settings(other):
     assert [set(parts) for parts in json.loads(done.stdout)["nodes"].values()] == [{"status", "events"}]
 
 
-def test_one_address_is_enough_for_all_nodes():
+def test_diagnose_collects_all_nodes_from_one_address():
     def parts():
         report = json.loads(command("diagnose", "-", "--node", f"127.0.0.1:{http_port(2)}").stdout)
         return [set(node) for node in report["nodes"].values()]

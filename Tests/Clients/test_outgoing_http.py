@@ -21,8 +21,8 @@ def logs_in(server, password="secret"):
     return True
 
 
-class ForgetfulService(LoginService):
-    """Stays silent on the connections in `dropped`, as if a middlebox had lost them. Each is known by its thread."""
+class DroppingService(LoginService):
+    """Never answers on the connections in `dropped`, as if a middlebox lost them. Threads identify the connections."""
 
     def __init__(self):
         self.open, self.dropped, self.resume = set(), set(), threading.Event()
@@ -43,12 +43,12 @@ class ForgetfulService(LoginService):
 
 @pytest.fixture
 def backend(node):
-    with ForgetfulService() as service:
+    with DroppingService() as service:
         yield service, node("auth_backends.1=internal", "auth_backends.2=http", *service.settings)
         service.resume.set()
 
 
-def test_dropped_idle_connections_refuse_no_login(backend):
+def test_silently_dropped_idle_connections_do_not_fail_logins(backend):
     service, server = backend
     service.is_answering.clear()
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
@@ -61,7 +61,7 @@ def test_dropped_idle_connections_refuse_no_login(backend):
     wait_for(lambda: len(service.open & service.dropped) <= 1, 20)
 
 
-def test_a_slow_answer_on_a_reused_connection_still_counts(backend):
+def test_slow_answer_on_a_reused_connection_is_still_accepted(backend):
     service, server = backend
     assert logs_in(server)
     old = set(service.open)
@@ -92,7 +92,7 @@ def broker(node, provider):
 
 
 @pytest.mark.parametrize("key", ["jwks_uri", "signing_keys.rsa"])
-def test_the_discovered_issuer_counts_for_every_source_of_keys(broker, provider, key):
+def test_discovered_issuer_is_accepted_with_every_key_source(broker, provider, key):
     provider.own_name = provider.issuer + "/oauth/token"
     source = provider.issuer + "/jwks" if key == "jwks_uri" else provider.keys["rsa"].file
     server = broker(f"auth_oauth2.{key}={source}")
@@ -118,7 +118,7 @@ def test_endless_and_unencrypted_redirects_are_refused(broker, provider, scheme,
     wait_for(lambda: reason in server.text())
 
 
-def test_tokens_are_strict_json_and_key_files_need_not_be(broker, provider):
+def test_tokens_must_be_strict_json_but_key_files_may_be_lenient(broker, provider):
     key = provider.add_key("secret", "HS256", publish=False)
     key.file.write_text("// The shared secret\n" + key.file.read_text())
     server = broker(f"auth_oauth2.signing_keys.secret={key.file}")
@@ -146,7 +146,7 @@ CONSOLE = ("management.oauth_enabled=true", "management.oauth_client_id=console"
 
 
 def log_in_to_console(server, provider):
-    """Takes the browser's steps, and returns the node's last status and answer."""
+    """Performs the browser's steps of a login, and returns the status and body of the node's last response."""
     console = f"http://127.0.0.1:{server.http}/"
     _, start = server.ask("POST", "warren/login/start", {"resource": "rabbitmq", "console": console})
     _, target = provider.answer("/authorize", dict(urllib.parse.parse_qsl(start["url"].partition("?")[2])))
@@ -167,7 +167,7 @@ def test_the_console_sends_its_origin_if_the_provider_asks_for_it(broker, provid
 
 
 @pytest.mark.parametrize("value, code", [("true", 9002326), ("false", 9002327)])
-def test_a_setting_decides_about_the_origin_and_the_error_code_is_logged(broker, provider, value, code):
+def test_send_origin_setting_controls_the_origin_header_and_the_error_code_is_logged(broker, provider, value, code):
     server = broker(*CONSOLE, f"management.oauth_send_origin={value}")
     origin = f"http://127.0.0.1:{server.http}"
     provider.client_origin = origin if value == "true" else None

@@ -1,4 +1,4 @@
-"""Every TLS client is offered the same certificates, and must not send a byte to a server with a bad one."""
+"""Every TLS client in Warren is offered the same certificates, and must send no data if the certificate is bad."""
 import contextlib
 import dataclasses
 import queue
@@ -105,7 +105,7 @@ def shovel(node, server, name=None):
 
 @pytest.mark.parametrize("section, protocol, source", [
     ("amqp_client", "amqp091", "src-queue"), ("amqp10_client", "amqp10", "src-address")])
-def test_a_link_trusts_the_authorities_of_its_node(node, tmp_path, section, protocol, source):
+def test_link_trusts_the_ca_certificates_configured_on_its_node(node, tmp_path, section, protocol, source):
     with Server(tmp_path, CERTIFICATES["right name"], "localhost") as server:
         value = {
             "src-protocol": protocol, "src-uri": f"amqps://localhost:{server.port}", source: "a", "dest-uri": "amqp://",
@@ -116,7 +116,7 @@ def test_a_link_trusts_the_authorities_of_its_node(node, tmp_path, section, prot
 
 
 def command_line(_, server):
-    """The authorities come through a pipe, as with a shell's process substitution."""
+    """The CA certificates come through a pipe, as with a shell's process substitution."""
     subprocess.run(
         [BINARY, "queue", "list", "--node", f"https://localhost:{server.port}", "--cacert", "/dev/stdin"],
         input=server.trusted.read_bytes(), capture_output=True, timeout=60, check=False)
@@ -128,16 +128,16 @@ def swift_client(_, server):
         check=False)
 
 
-def is_variant(client, case):
-    """LDAP has its own TLS library. Of the other clients, two get every form of name in the default run."""
+def is_long_case(client, case):
+    """LDAP has its own TLS library. The default run tests every form of name with LDAP and two other clients."""
     basic = ("right name", "other name and resolved address", "expired", "other authority")
     return client not in (ldap, shovel, command_line) and case not in basic
 
 
 @pytest.mark.parametrize("client, case", [
-    pytest.param(client, case, marks=[pytest.mark.long] if is_variant(client, case) else [])
+    pytest.param(client, case, marks=[pytest.mark.long] if is_long_case(client, case) else [])
     for client in (http_backend, oauth2, ldap, shovel, command_line, swift_client) for case in CERTIFICATES])
-def test_only_a_valid_certificate_gets_data(node, tmp_path, client, case):
+def test_client_sends_data_only_if_the_certificate_is_valid(node, tmp_path, client, case):
     with Server(tmp_path, CERTIFICATES[case], NAME if client is ldap else "localhost") as server:
         client(node, server)
         assert server.is_accepted() == CERTIFICATES[case].is_valid
@@ -146,7 +146,7 @@ def test_only_a_valid_certificate_gets_data(node, tmp_path, client, case):
 @pytest.mark.parametrize("name, is_valid", [
     (NAME, True), ("a." + NAME, False), ("127.0.0.1", True), ("127.0.0.2", False)])
 @pytest.mark.parametrize("client", [http_backend, ldap, shovel])
-def test_a_configured_name_replaces_the_host(node, tmp_path, client, name, is_valid):
+def test_configured_server_name_is_verified_instead_of_the_host(node, tmp_path, client, name, is_valid):
     with Server(tmp_path, Certificate(is_valid, "DNS:localhost,DNS:*.Example.com,IP:127.0.0.1"), name) as server:
         client(node, server, name)
         assert server.is_accepted() == is_valid

@@ -32,15 +32,15 @@ def pods(tmp_path):
         kubelet.close()
 
 
-def trust(pod):
-    """The TLS context for a pod's clients; None if the pod has no certificate."""
+def client_tls_context(pod):
+    """Returns the TLS context for a pod's clients, or None if the pod has no certificate."""
     secret = pod.manifest.objects.get(("Secret", "certificate"))
     return secret and ssl.create_default_context(cadata=secret["stringData"]["ca.crt"])
 
 
 def connect(pod):
     login = pika.PlainCredentials(SECRET["user"], SECRET["password"])
-    tls = trust(pod) and pika.SSLOptions(trust(pod), "warren")
+    tls = client_tls_context(pod) and pika.SSLOptions(client_tls_context(pod), "warren")
     return pika.BlockingConnection(pika.ConnectionParameters(pod.address, credentials=login, ssl_options=tls))
 
 
@@ -54,14 +54,14 @@ def fill(pod, queue="orders", replicas=3):
             channel.basic_publish("", queue, body)
 
 
-def assert_is_whole(pod, queue="orders", bodies=BODIES):
+def assert_has_all_messages(pod, queue="orders", bodies=BODIES):
     with connect(pod) as connection:
         channel = connection.channel()
         assert [channel.basic_get(queue, auto_ack=True)[2] for _ in range(len(bodies) + 1)] == [*bodies, None]
 
 
 def members(pod):
-    """The names by number; empty unless all members are up."""
+    """Returns the member names by node ID, or an empty dictionary unless all members are up."""
     status, output = pod.warren("cluster", "status", "--format", "json")
     return {} if status else {node["id"]: node["name"] for node in json.loads(output)}
 
@@ -92,7 +92,7 @@ def deploy(pods, *ordinals):
 
 
 def use_dns(pods, founders="warren-0, warren-1, warren-2"):
-    """Switches to DNS discovery, with the name that the manual gives."""
+    """Switches to DNS discovery, with the host name from the manual."""
     name = re.search(r"\| Kubernetes \| `(\S+)`", (ROOT / "docs/clustering.md").read_text())[1]
     pods.manifest.configure({
         "cluster_formation.peer_discovery_backend": "dns", "cluster_formation.k8s.hostname_suffix": None,
@@ -133,7 +133,7 @@ def test_a_rollout_and_a_lost_volume_keep_all_messages(any_pods):
     assert all(line.endswith(": fewer than three replicas") for line in given_up)
     assert sorted(re.findall(r"queue '(\w+)'", "".join(given_up))) == ["pair", "pair", "single"]
     for queue in ["orders", "single", "pair"]:
-        assert_is_whole(pods[1], queue)
+        assert_has_all_messages(pods[1], queue)
 
 
 def test_a_pod_with_a_wrong_secret_can_be_rolled_back(pods):
@@ -148,7 +148,7 @@ def test_a_pod_with_a_wrong_secret_can_be_rolled_back(pods):
     pods.manifest = Manifest()
     pods.create(2)
     await_one_cluster(pods)
-    assert_is_whole(pods[2])
+    assert_has_all_messages(pods[2])
 
 
 @pytest.mark.long
@@ -160,7 +160,7 @@ def test_a_pod_can_be_deleted_before_the_cluster_has_formed(any_pods):
     deploy(pods)
 
 
-def test_scaling_up_and_down(any_pods):
+def test_cluster_scales_up_and_down_without_losing_messages(any_pods):
     pods = any_pods
     deploy(pods)
     pods.create(3, 4)
@@ -171,7 +171,7 @@ def test_scaling_up_and_down(any_pods):
         status, output = pods[0].warren("cluster", "forget", f"warren-{ordinal}")
         assert status == 0, output
     await_one_cluster(pods)
-    assert_is_whole(pods[2])
+    assert_has_all_messages(pods[2])
 
 
 def scale_down(pods, manifest):
@@ -188,7 +188,7 @@ def assert_is_refused(pods, manifest, reason):
     assert status == 1 and f"Refused: {reason}" in log
 
 
-def fill_only(pod, queue):
+def fill_single_replica_queue(pod, queue):
     """Fills a queue whose only replica is on this pod."""
     fill(pod, queue, replicas=1)
     assert pod.warren("queue", "add-member", queue, pod.name)[0] == 0
@@ -202,7 +202,7 @@ def fill_only(pod, queue):
 def test_the_chart_scales_from_seven_pods_to_three_and_up_again(pods):
     pods.manifest = render(replicas=7)
     deploy(pods)
-    fill_only(pods[6], "single")
+    fill_single_replica_queue(pods[6], "single")
     fill(pods[5], "everywhere", replicas=7)
     assert scale_down(pods, pods.manifest) == []
     confirmed = list(BODIES)
@@ -216,7 +216,7 @@ def test_the_chart_scales_from_seven_pods_to_three_and_up_again(pods):
             connection.sleep(0.05)
     assert claims.result() == [f"data-warren-{ordinal}" for ordinal in (6, 5, 4, 3)]
 
-    # A kept volume cannot rejoin, and its pod does not block a rollback.
+    # A pod with a retained volume cannot rejoin, and does not block a rollback.
     pods.create(3)
     pods[3].process.wait(120)
     assert "was removed from the cluster" in pods[3].log()
@@ -228,10 +228,10 @@ def test_the_chart_scales_from_seven_pods_to_three_and_up_again(pods):
     pods.crash(0)
     pods.await_ready()
     for queue in ["orders", "everywhere"]:
-        assert_is_whole(pods[3], queue)
+        assert_has_all_messages(pods[3], queue)
     pods.create(0)
     await_one_cluster(pods)
-    assert_is_whole(pods[3], "single", confirmed)
+    assert_has_all_messages(pods[3], "single", confirmed)
 
 
 @pytest.mark.long
@@ -242,7 +242,7 @@ def test_the_chart_refuses_a_scale_down_that_is_not_safe(pods):
     pods.publish()
     assert pods.run_job(pods.manifest)[0] == 0
     deploy(pods)
-    fill_only(pods[3], "single")
+    fill_single_replica_queue(pods[3], "single")
     assert_is_refused(pods, render(), "this would shrink the cluster to 3 nodes")
 
     pods.crash(1)
@@ -252,7 +252,7 @@ def test_the_chart_refuses_a_scale_down_that_is_not_safe(pods):
     pods.create(1)
     await_one_cluster(pods)
 
-    # The failed pod goes first, but has the only replica of a queue.
+    # The failed pod is removed first, but it has the only replica of a queue.
     pods.crash(3)
     pods.await_ready()
     assert_is_refused(pods, render(scaleDownTo=3, timeouts={"scaleDown": 2}), "warren-3 could not be removed")
@@ -260,7 +260,7 @@ def test_the_chart_refuses_a_scale_down_that_is_not_safe(pods):
     await_one_cluster(pods)
     assert scale_down(pods, smaller) == ["data-warren-4", "data-warren-3"]
     for queue in ["orders", "single"]:
-        assert_is_whole(pods[0], queue)
+        assert_has_all_messages(pods[0], queue)
 
 
 @pytest.mark.long
@@ -282,14 +282,14 @@ def scrape(pod, endpoint):
     ports = {each["name"]: each["port"] for each in pod.manifest.objects["Service", "warren"]["spec"]["ports"]}
     query = urllib.parse.urlencode(endpoint.get("params", {}), doseq=True)
     plain = socket.create_connection((pod.address, ports[endpoint["port"]]), timeout=30)
-    with trust(pod).wrap_socket(plain, server_hostname=endpoint["tlsConfig"]["serverName"]) as connection:
+    with client_tls_context(pod).wrap_socket(plain, server_hostname=endpoint["tlsConfig"]["serverName"]) as connection:
         connection.sendall(f"GET {endpoint['path']}?{query} HTTP/1.1\r\nHost: warren\r\n\r\n".encode())
         return connection.recv(4096)
 
 
 @pytest.mark.long
 @needs_helm
-def test_the_chart_with_tls(pods, tmp_path):
+def test_chart_with_tls_closes_plain_ports_and_still_scales_down(pods, tmp_path):
     certificate, key = Authority(tmp_path).sign("node", "/CN=warren", f"DNS:warren,DNS:*.{pods.manifest.domain}")
     files = {"tls.crt": certificate, "tls.key": key, "ca.crt": tmp_path / "ca.pem"}
 
@@ -314,15 +314,15 @@ def test_the_chart_with_tls(pods, tmp_path):
     assert_is_refused(pods, render(), "no node lists")
     assert "giving up" not in pods.delete(3)
     assert scale_down(pods, with_tls(3, scaleDownTo=3)) == ["data-warren-3", "data-warren-4"]
-    assert_is_whole(pods[2])
+    assert_has_all_messages(pods[2])
 
 
 @pytest.mark.long
-def test_the_hook_gives_up_on_pods_that_were_scaled_away(pods):
+def test_stop_hook_gives_up_waiting_for_pods_removed_by_a_scale_down(pods):
     pods.create(*range(5))
     await_one_cluster(pods)
     until(lambda: count_voters(pods[0]) == 5, what="five voters")
-    # With three replicas, the queue could have its majority on the pods that go.
+    # With only three replicas, the queue could have its majority on the pods that are removed.
     fill(pods[0], replicas=5)
     pods.delete(4)
     pods.delete(3)
@@ -330,12 +330,12 @@ def test_the_hook_gives_up_on_pods_that_were_scaled_away(pods):
     assert re.search("giving up on the cluster's metadata.*warren-3.*warren-4.*cluster forget", pods.delete(2))
     pods.create(2)
     pods.await_ready()
-    assert_is_whole(pods[2])
+    assert_has_all_messages(pods[2])
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("backend", ["k8s", "dns"])
-def test_further_pods_wait_for_the_founders(pods, backend):
+def test_additional_pods_wait_for_the_initial_members(pods, backend):
     if backend == "dns":
         use_dns(pods)
     pods.create(3, 4, 5)
@@ -343,11 +343,11 @@ def test_further_pods_wait_for_the_founders(pods, backend):
         pods[ordinal].await_log("only warren-0, warren-1, warren-2 may" if backend == "dns" else "lowest number")
         assert not pods[ordinal].passes("readiness")
     deploy(pods, 0, 1, 2)
-    assert_is_whole(pods[5])
+    assert_has_all_messages(pods[5])
 
 
 @pytest.mark.long
-def test_two_clusters_behind_one_name_are_not_healthy(pods):
+def test_two_clusters_behind_one_dns_name_are_reported_as_unhealthy(pods):
     use_dns(pods, founders=None)
     deploy(pods, 0, 1, 2)
     for ordinal in (0, 1, 2):
@@ -365,7 +365,7 @@ def test_two_clusters_behind_one_name_are_not_healthy(pods):
 
 
 @pytest.mark.long
-def test_a_cluster_of_the_released_manifest_survives_this_one(pods):
+def test_cluster_from_the_released_manifest_upgrades_to_the_current_one(pods):
     pods.manifest = Manifest(
         (ROOT / "Tests/Clients/kubernetes-0.2.0.yaml").read_text(), os.environ.get("WARREN_OLD_BINARY") or BINARY)
     deploy(pods)
@@ -379,11 +379,11 @@ def test_a_cluster_of_the_released_manifest_survives_this_one(pods):
     assert members(pods[0]) == before
     pods.create(3)
     await_one_cluster(pods)
-    assert_is_whole(pods[3])
+    assert_has_all_messages(pods[3])
 
 
 @pytest.mark.long
-def test_the_discovery_settings_of_rabbitmqs_operator(pods):
+def test_discovery_settings_of_the_rabbitmq_operator_form_a_cluster(pods):
     pods.manifest.configure({
         "node.name": None, "cluster_formation.k8s.hostname_suffix": None,
         "cluster_formation.peer_discovery_backend": "rabbit_peer_discovery_k8s"})

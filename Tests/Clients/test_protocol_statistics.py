@@ -56,7 +56,7 @@ def client(request, broker):
     channel.connection.close()
 
 
-def test_the_api_names_the_protocol(broker, client):
+def test_api_reports_the_protocol_of_connections_channels_and_consumers(broker, client):
     connections = {one["protocol"]: one for one in get(broker, "connections")}
     assert set(connections) == {"AMQP 0-9-1", client.protocol}
     name = connections[client.protocol]["name"]
@@ -106,7 +106,7 @@ def test_the_metrics_count_by_protocol(broker, client):
     assert both("rabbitmq_global_messages_acknowledged_total", queue_type="rabbit_quorum_queue") == [0, 5]
 
 
-def test_the_command_line_names_the_protocol(broker, client):
+def test_command_line_shows_the_protocol(broker, client):
     def run(*arguments):
         command = [BINARY, "connection", *arguments, "--node", f"http://127.0.0.1:{broker.http}"]
         return subprocess.run(command, capture_output=True, text=True, timeout=30, check=True).stdout
@@ -119,7 +119,7 @@ def test_the_command_line_names_the_protocol(broker, client):
     Management.wait(lambda: client.protocol not in run("list"))
 
 
-def reported(started):
+def reported_protocols(started):
     samples, _ = scrape_port(started.http)
     labels = {dict(labels).get("protocol") for _, labels in samples} - {None}
     assert labels == {one["protocol"] for one in get(started, "warren", "protocols")}
@@ -127,18 +127,18 @@ def reported(started):
 
 
 def test_a_protocol_with_a_listener_is_reported(broker):
-    assert reported(broker) == {"amqp091", "amqp10", "stomp"}
+    assert reported_protocols(broker) == {"amqp091", "amqp10", "stomp"}
 
 
 def test_a_protocol_without_a_listener_is_not_reported(node):
     started = node()
     message = {"routing_key": "nowhere", "payload": "", "properties": {}}
     assert started.ask("POST", "exchanges/%2F/amq.direct/publish", message) == (200, {"routed": False})
-    assert reported(started) == {"amqp091", "amqp10"}
+    assert reported_protocols(started) == {"amqp091", "amqp10"}
     assert total(scrape_port(started.http)[0], "rabbitmq_global_messages_received_total", protocol="amqp091") == 1
 
 
-def test_unroutable_dead_letters_do_not_reduce_the_routed_messages(node):
+def test_unroutable_dead_letters_do_not_reduce_the_routed_count(node):
     started = node()
     channel = started.connect().channel()
     arguments = {"x-message-ttl": 1, "x-dead-letter-exchange": "amq.direct"}

@@ -1,4 +1,4 @@
-"""Which queues have the defaults of a quorum queue, and which those of RabbitMQ's classic queues."""
+"""Which queues get the defaults of a quorum queue, and which get those of RabbitMQ's classic queues."""
 import pika
 import pytest
 
@@ -23,8 +23,8 @@ def start(tmp_path_factory):
         node.stop()
 
 
-def defaults(channel, queue):
-    """Tells the two kinds apart by whether a message of higher priority overtakes another."""
+def kind_of_defaults(channel, queue):
+    """Returns `quorum` if a message of higher priority overtakes an earlier one, and otherwise `classic`."""
     channel.basic_publish("", queue, b"classic", pika.BasicProperties(priority=1))
     channel.basic_publish("", queue, b"quorum", pika.BasicProperties(priority=9))
     return [channel.basic_get(queue, auto_ack=True)[2] for _ in range(2)][0].decode()
@@ -49,7 +49,7 @@ def test_the_nodes_consumer_timeout_applies_only_to_quorum_queues(start):
     assert cancelled == {"quorum", "limited", "own-timeout"}
 
 
-def test_whoever_asks_for_a_quorum_queue_gets_its_defaults_and_definitions_keep_them(start):
+def test_explicit_quorum_queues_get_quorum_defaults_and_definitions_preserve_them(start):
     source, target = start(), start("default_queue_type=quorum")
     channel = source.connect().channel()
     channel.queue_declare("untyped", durable=True)
@@ -61,7 +61,7 @@ def test_whoever_asks_for_a_quorum_queue_gets_its_defaults_and_definitions_keep_
     assert source.put("vhosts/%2F", {"default_queue_type": "quorum"})[0] == 204
     channel.queue_declare("by-vhost", durable=True)
     expected = {"untyped": "classic", **dict.fromkeys(["sized", "redeclared", "restored", "by-vhost"], "quorum")}
-    assert {name: defaults(channel, name) for name in expected} == expected
+    assert {name: kind_of_defaults(channel, name) for name in expected} == expected
 
     queues = source.get("definitions")[1]["queues"]
     assert target.ask("POST", "definitions", {"queues": queues})[0] == 204
@@ -69,20 +69,20 @@ def test_whoever_asks_for_a_quorum_queue_gets_its_defaults_and_definitions_keep_
     channel = target.connect().channel()
     channel.queue_declare("by-node", durable=True)
     expected["by-node"] = "quorum"
-    assert {name: defaults(channel, name) for name in expected} == expected
+    assert {name: kind_of_defaults(channel, name) for name in expected} == expected
 
 
-def test_writing_a_virtual_host_back_changes_no_default(start):
+def test_writing_a_virtual_host_back_unchanged_keeps_its_default_queue_type(start):
     node = start()
     before = node.get("definitions")[1]
     assert node.put("vhosts/%2F", node.get("vhosts/%2F")[1])[0] == 204
     assert node.get("definitions")[1] == before
     channel = node.connect().channel()
     channel.queue_declare("untyped", durable=True)
-    assert defaults(channel, "untyped") == "classic" and node.get("queues/%2F/untyped")[1]["classic_defaults"]
+    assert kind_of_defaults(channel, "untyped") == "classic" and node.get("queues/%2F/untyped")[1]["classic_defaults"]
 
 
-def test_a_queue_names_the_settings_that_it_ignores(start):
+def test_queue_warns_about_the_settings_that_it_ignores(start):
     node = start("consumer_timeout=2000")
     for name, scope, definition in [
             ("durable", "quorum_queues", {"delivery-limit": 5}), ("temporary", "classic_queues", {"max-length": 10})]:

@@ -1,5 +1,7 @@
-"""Each command finds a queue as those before it have left it, though many travel together; and a queue that is to be
-deleted only if nobody needs it is deleted only then."""
+"""Each queue command sees the effects of all earlier commands, even if they are batched.
+
+A conditional deletion (if-empty, if-unused) succeeds only while its condition holds.
+"""
 import threading
 
 import amqp
@@ -13,7 +15,7 @@ ROUNDS = 100
 
 @pytest.mark.parametrize(
     "arguments, left", [({"x-max-length": 0}, None), ({"x-max-length": 1}, b"2"), ({"x-message-ttl": 0}, None)])
-def test_a_get_finds_what_limits_have_left(connect, name, arguments, left):
+def test_get_sees_the_queue_after_length_limit_and_ttl_are_applied(connect, name, arguments, left):
     channel = connect(1).channel()
     channel.queue_declare(name, durable=True, arguments=arguments)
     found = []
@@ -25,7 +27,7 @@ def test_a_get_finds_what_limits_have_left(connect, name, arguments, left):
     channel.queue_delete(name)
 
 
-def test_a_waiting_consumer_comes_before_a_get(connect, name):
+def test_waiting_consumer_is_served_before_a_get(connect, name):
     channel = connect(1).channel()
     channel.queue_declare(name, durable=True)
     got = []
@@ -40,8 +42,8 @@ def test_a_waiting_consumer_comes_before_a_get(connect, name):
     channel.queue_delete(name)
 
 
-def test_a_cancelled_consumer_gets_what_came_before(connect, name):
-    """The client has them before `basic.cancel-ok`."""
+def test_cancelled_consumer_gets_the_messages_published_before_the_cancel(connect, name):
+    """The client receives the messages before `basic.cancel-ok`."""
     connect(1).channel().queue_declare(name, durable=True)
     found = []
     with amqp.Connection(f"127.0.0.1:{amqp_port(1)}") as connection:
@@ -58,8 +60,8 @@ def test_a_cancelled_consumer_gets_what_came_before(connect, name):
     assert found == [["0", "1", "2", "3", "4"]] * ROUNDS
 
 
-def refuses(channel, queue, **conditions):
-    """Whether a conditional deletion is refused; the channel is closed then."""
+def deletion_is_refused(channel, queue, **conditions):
+    """Returns whether a conditional deletion is refused with 406. The refusal closes the channel."""
     with pytest.raises(pika.exceptions.ChannelClosedByBroker) as refusal:
         channel.queue_delete(queue, **conditions)
     return refusal.value.reply_code == 406
@@ -70,7 +72,7 @@ def test_a_queue_with_delayed_messages_is_not_empty(connect, management, name):
     channel = confirming(connection)
     channel.queue_declare(name, durable=True)
     channel.basic_publish("", name, b"x", pika.BasicProperties(delivery_mode=2, headers={"x-delay": 3_000}))
-    assert refuses(channel, name, if_empty=True)
+    assert deletion_is_refused(channel, name, if_empty=True)
     assert management(2).delete(f"queues/%2f/{name}?if-empty=true") == 400
     channel = connection.channel()
     wait_for(lambda: count(channel, name) == 1, what="the message")
@@ -78,18 +80,18 @@ def test_a_queue_with_delayed_messages_is_not_empty(connect, management, name):
     channel.queue_delete(name, if_empty=True, if_unused=True)
 
 
-def test_a_queue_with_messages_set_aside_is_not_empty(connect, name):
+def test_queue_with_parked_messages_is_not_empty(connect, name):
     connection = connect(1)
     channel = confirming(connection)
     channel.queue_declare(name, durable=True, arguments={"x-queue-type": "quorum", "x-delivery-limit": 0})
     channel.basic_publish("", name, b"x", PERSISTENT)
     channel.basic_nack(channel.basic_get(name)[0].delivery_tag, requeue=True)
     wait_for(lambda: count(channel, name) == 0, what="the end of the message")
-    assert refuses(channel, name, if_empty=True)
+    assert deletion_is_refused(channel, name, if_empty=True)
     connection.channel().queue_delete(name)
 
 
-def test_a_quorum_queue_whose_last_message_is_worked_on_is_not_empty(connect, name):
+def test_quorum_queue_with_an_unacknowledged_delivery_is_not_empty(connect, name):
     channel = confirming(connect(1))
     channel.queue_declare(name, durable=True, arguments={"x-queue-type": "quorum"})
     worker = connect(2).channel()
@@ -98,29 +100,29 @@ def test_a_quorum_queue_whose_last_message_is_worked_on_is_not_empty(connect, na
     channel.basic_publish("", name, b"x", PERSISTENT)
     wait_for(lambda: worker.connection.process_data_events(0.05) or jobs, what="the job")
     other = connect(3)
-    assert refuses(other.channel(), name, if_empty=True)
-    assert refuses(other.channel(), name, if_unused=True)
+    assert deletion_is_refused(other.channel(), name, if_empty=True)
+    assert deletion_is_refused(other.channel(), name, if_unused=True)
     worker.basic_ack(jobs[0][1].delivery_tag)
     worker.connection.process_data_events(0)
     worker.close()
     other.channel().queue_delete(name, if_unused=True)
 
 
-def test_a_quorum_queue_whose_last_message_was_asked_for_is_not_empty(connect, name):
+def test_quorum_queue_with_an_unacknowledged_get_is_not_empty(connect, name):
     channel = confirming(connect(1))
     channel.queue_declare(name, durable=True, arguments={"x-queue-type": "quorum"})
     channel.basic_publish("", name, b"x", PERSISTENT)
     worker = connect(2).channel()
     tag = worker.basic_get(name)[0].delivery_tag
     other = connect(3)
-    assert refuses(other.channel(), name, if_empty=True)
+    assert deletion_is_refused(other.channel(), name, if_empty=True)
     worker.basic_nack(tag, requeue=True)
     assert worker.basic_get(name, auto_ack=True)[2] == b"x"
     worker.queue_delete(name, if_empty=True)
 
 
-def test_a_confirmed_message_saves_its_queue(connect, name):
-    """Somebody publishes while a cleaning job deletes empty queues: either comes first."""
+def test_delete_if_empty_never_discards_a_confirmed_message(connect, name):
+    """A publish races with a deletion. Either the message is returned, or the deletion is refused."""
     connections = connect(1), connect(2)
     publisher = confirming(connections[1])
     lost = deleted = 0
@@ -150,11 +152,11 @@ def test_a_confirmed_message_saves_its_queue(connect, name):
         if not is_deleted:
             connections[0].channel().queue_delete(queue)
     assert lost == 0
-    # Sometimes one came first, sometimes the other.
+    # Shows how often the deletion won the race.
     print(f"{deleted} of {ROUNDS} queues were deleted")
 
 
-def test_looking_leaves_the_order_of_a_single_active_consumer(connect, management, name):
+def test_peeking_does_not_reorder_deliveries_to_a_single_active_consumer(connect, management, name):
     channel = confirming(connect(1))
     channel.queue_declare(name, durable=True, arguments={"x-queue-type": "quorum", "x-single-active-consumer": True})
     worker = connect(2).channel()
@@ -165,19 +167,19 @@ def test_looking_leaves_the_order_of_a_single_active_consumer(connect, managemen
         got.append(int(body))
         worker.basic_ack(method.delivery_tag)
 
-    look = {"ackmode": "ack_requeue_true", "count": 50, "encoding": "auto"}
+    peek = {"ackmode": "ack_requeue_true", "count": 50, "encoding": "auto"}
     for number in range(60):
         channel.basic_publish("", name, b"%d" % number, PERSISTENT)
-    status, seen = management(3).ask("POST", f"queues/%2f/{name}/get", look)
+    status, seen = management(3).ask("POST", f"queues/%2f/{name}/get", peek)
     assert status == 200
     assert [(one["payload"], one["message_count"]) for one in seen] == [(str(n), 59 - n) for n in range(50)]
     assert not any(one["redelivered"] for one in seen)
     worker.basic_consume(name, work)
     while len(got) < 60:
         worker.connection.process_data_events(0.01)
-        assert management(1).ask("POST", f"queues/%2f/{name}/get", look)[0] == 200
+        assert management(1).ask("POST", f"queues/%2f/{name}/get", peek)[0] == 200
     assert got == list(range(60))
-    # A client would take a message past the consumer.
+    # `basic.get` is refused, because it would bypass the single active consumer.
     with pytest.raises(pika.exceptions.ChannelClosedByBroker) as refusal:
         connect(1).channel().basic_get(name)
     assert refusal.value.reply_code == 405

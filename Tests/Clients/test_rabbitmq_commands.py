@@ -1,4 +1,4 @@
-"""The commands of RabbitMQ that the container image offers for health checks, start scripts and stop hooks."""
+"""The RabbitMQ commands that the container image offers for health checks, start scripts and stop hooks."""
 import json
 import re
 import subprocess
@@ -23,7 +23,7 @@ STOP_HOOK = (
 
 
 class Container:
-    """A node and a shell with the same variables, and with the image's links to the executable."""
+    """A node and a shell that share their environment, with the image's symbolic links to the executable."""
 
     def __init__(self, directory):
         for tool in re.search(r"for tool in (.*?);", (ROOT / "Cluster/packaging/Dockerfile").read_text())[1].split():
@@ -97,7 +97,7 @@ def test_plugins_are_enabled_before_the_start(container, tmp_path):
     assert "rabbitmq_mqtt is enabled" in container.expect(0, "rabbitmq-plugins is_enabled rabbitmq_mqtt")
 
 
-def test_the_declarations_of_testcontainers(container):
+def test_rabbitmqadmin_runs_the_declarations_of_testcontainers(container):
     container.start()
     container.expect(0, *(f"rabbitmqadmin {line}" for line in [
         "declare vhost name=eu tracing=false", "declare vhost_limit vhost=eu name=max-queues value=5",
@@ -116,7 +116,7 @@ def test_the_declarations_of_testcontainers(container):
     assert [each["definition"] for each in found["policies"]] == [{"max-length": 3}]
     container.expect(1, "rabbitmqadmin declare binding source=missing destination=7")
 
-    # A restart would lose what is transient.
+    # The node is not restarted for a plugin, because a restart would lose the transient queue.
     container.expect(0, "rabbitmqadmin declare queue name=passing auto_delete=true")
     assert "when you restart" in container.expect(75, "rabbitmq-plugins enable rabbitmq_stomp")
 
@@ -145,7 +145,7 @@ def script(container, tmp_path):
     subprocess.run([tmp_path / "rabbitmqctl", "stop"], env=container.variables, capture_output=True, check=False)
 
 
-def test_a_start_script_replaces_guest_and_goes_on(container, script, tmp_path):
+def test_start_script_can_replace_guest_and_continue_with_other_commands(container, script, tmp_path):
     script(0, """
         rabbitmq-server -detached
         if rabbitmqctl list_users | grep -q guest; then
@@ -218,7 +218,7 @@ def test_definitions_can_be_switched_off_as_in_rabbitmq(script, tmp_path):
     ("rabbitmqctl", "Missing subcommand"),
     ("rabbitmqctl ping -t soon", "--timeout"),
     ("rabbitmq-upgrade -n rabbit@192.0.2.1 drain", "another machine")])
-def test_other_commands_fail_with_advice(container, line, advice):
+def test_unsupported_commands_fail_with_advice(container, line, advice):
     output = container.expect(64, line)
     assert advice in output and "sesame" not in output
 

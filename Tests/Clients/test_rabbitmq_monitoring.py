@@ -33,7 +33,7 @@ def detailed(node, query):
     return scrape_port(node.http, f"metrics/detailed?{query}")[0]
 
 
-def test_the_key_selects_series_per_object(node):
+def test_return_per_object_metrics_adds_per_object_series(node):
     wait_for(lambda: total(scrape_port(node.http)[0], "rabbitmq_queue_messages", queue="orders.eu") == 2)
 
 
@@ -66,7 +66,7 @@ FAMILIES = {
 
 
 @pytest.mark.parametrize("family", FAMILIES)
-def test_a_family_has_its_series(node, family):
+def test_each_detailed_metrics_family_serves_its_series(node, family):
     series, expected = FAMILIES[family]
 
     def is_served(*families):
@@ -78,7 +78,7 @@ def test_a_family_has_its_series(node, family):
     assert is_served(*FAMILIES, "queue_metrics", "queue_consumer_count")
 
 
-def test_a_missing_family_is_logged_once(node):
+def test_unknown_metrics_family_is_logged_once(node):
     assert not any(name.startswith("rabbitmq_detailed") for name, _ in detailed(node, "family=exchange_metrics"))
     assert detailed(node, "family=exchange_metrics&family=other_metrics&family=node_metrics")
     wait_for(lambda: "other_metrics" in node.text())
@@ -90,7 +90,7 @@ def test_queues_are_listed_by_the_user_who_declared_them(node):
     assert node.get("users/other/queues")[1] == []
 
 
-def test_only_the_command_changes_a_protected_user(node):
+def test_only_the_command_line_can_change_a_protected_user(node):
     assert node.put("users/monitor", {"password": "secret", "tags": "monitoring,protected"})[0] == 201
     assert node.put("users/monitor", {"password": "other", "tags": ""})[0] == 400
     assert node.ask("DELETE", "users/monitor")[0] == 400
@@ -101,7 +101,7 @@ def test_only_the_command_changes_a_protected_user(node):
     assert node.get("users/monitor")[0] == 404
 
 
-def test_patterns_that_backtrack_are_refused(tmp_path):
+def test_patterns_with_excessive_backtracking_are_refused(tmp_path):
     node = Node(tmp_path)
     try:
         for number in range(20):
@@ -113,7 +113,7 @@ def test_patterns_that_backtrack_are_refused(tmp_path):
         node.stop()
 
 
-def test_a_blocked_publisher_leaves_the_lists_with_its_socket(tmp_path):
+def test_blocked_publisher_is_unlisted_when_its_socket_closes(tmp_path):
     node = Node(tmp_path, "disk_free_limit.absolute=1PB")
     try:
         connection = node.connect()

@@ -117,7 +117,7 @@ def example(path, **names):
 
 
 def is_filtered(method, path):
-    """Whether the answer omits what the user may not see, so that the status alone says nothing."""
+    """Whether the response omits what the user may not see, so that the status alone does not show access."""
     return method == "GET" and path.startswith("parameters")
 
 
@@ -143,10 +143,10 @@ def test_the_manual_lists_exactly_the_missing_routes(broker):
 
 
 @pytest.mark.parametrize(("method", "path"), [route for route in ROUTES if route not in MISSING])
-def test_a_route_admits_the_same_users(broker, stream_port, method, path):
+def test_route_admits_the_same_users_as_in_rabbitmq(broker, stream_port, method, path):
     access = ROUTES[method, path]
     expected = ACCESS[access]
-    # For "vhost", this is the manual's difference that the tag `monitoring` shows the contents of all virtual hosts.
+    # For "vhost" routes this is a documented difference: the tag `monitoring` shows the contents of all virtual hosts.
     if method == "GET" and access in ("owner", "vhost") and path not in NEED_PERMISSIONS:
         expected = expected | MONITORS
     if is_filtered(method, path):
@@ -158,7 +158,7 @@ def test_a_route_admits_the_same_users(broker, stream_port, method, path):
     assert {user for user in users if is_admitted(broker, stream_port, method, path, user)} == expected
 
 
-def test_the_target_size_counts_the_nodes_that_have_joined(broker, warren_cluster):
+def test_target_cluster_size_check_counts_the_nodes_that_have_joined(broker, warren_cluster):
     def check(node):
         response, answer = ask(node, "GET", "health/checks/reached-target-cluster-size")
         return response.status, answer.get("online"), answer.get("target")
@@ -174,7 +174,7 @@ def test_the_target_size_counts_the_nodes_that_have_joined(broker, warren_cluste
     assert "target_cluster_size_hint has no effect" not in first.log()
 
 
-def test_any_node_reports_and_resets_the_logins_of_another(warren_cluster):
+def test_any_node_reports_and_resets_the_auth_attempts_of_another(warren_cluster):
     asked, used = warren_cluster(2).nodes
     path = f"auth/attempts/{quote(used.name)}"
     wait_for(lambda: asked.ask("DELETE", path)[0] == 204)
@@ -192,7 +192,7 @@ def test_any_node_reports_and_resets_the_logins_of_another(warren_cluster):
     assert asked.ask("GET", path)[0] == 503
 
 
-def test_a_pattern_selects_the_queues_without_a_leader(warren_cluster):
+def test_leaderless_queue_check_filters_by_pattern(warren_cluster):
     first, second = warren_cluster(2).nodes
     for queue in ("orders", "mails"):
         first.declare(queue)
@@ -205,7 +205,7 @@ def test_a_pattern_selects_the_queues_without_a_leader(warren_cluster):
         assert [first.ask("GET", f"{check}/{scope}/pattern/{text}")[0] for text in ("other", "(")] == [200, 400]
 
 
-def test_the_memory_has_all_of_rabbitmqs_members(broker):
+def test_node_memory_has_all_the_fields_of_rabbitmq(broker):
     record = pathlib.Path(__file__).parents[1] / "Conformance/management-answers-rabbitmq.json"
     members = json.loads(record.read_text())["GET nodes/NODE/memory"]
     path = f"nodes/{quote(broker.name)}/memory"
@@ -225,12 +225,12 @@ def test_a_hashed_password_logs_in(broker):
     assert ask(broker, "GET", "whoami", "hashed")[1]["name"] == "hashed"
 
 
-def test_the_old_name_of_the_definitions_works(broker):
+def test_all_configuration_is_an_alias_of_definitions(broker):
     broker.require("POST", "all-configuration", {"vhosts": [{"name": "imported"}]})
     assert "imported" in [vhost["name"] for vhost in broker.get("all-configuration")["vhosts"]]
 
 
-def test_requests_that_only_rabbitmq_refuses(broker):
+def test_some_requests_that_rabbitmq_refuses_are_accepted(broker):
     broker.put("users/kept", {"password": "other", "tags": list(map(str, range(41)))})
     assert len(broker.get("users/kept")["tags"]) == 41
     assert broker.ask("DELETE", "users/kept")[0] == 204

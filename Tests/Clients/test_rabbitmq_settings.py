@@ -1,4 +1,4 @@
-"""RabbitMQ's advanced.config, its directory and the variables of its images; and files that hold a password."""
+"""RabbitMQ's advanced.config, configuration directory and image variables, and files that hold a password."""
 import contextlib
 import os
 import socket
@@ -19,7 +19,7 @@ QUERY = "[{rabbitmq_auth_backend_ldap, [{vhost_access_query, {constant, false}}]
 
 @pytest.fixture
 def prepare(tmp_path):
-    """Writes files as in the image, where `etc` is /etc/rabbitmq, and returns the options of a process."""
+    """Writes files as in the image, where `etc` stands for /etc/rabbitmq, and returns the options for `subprocess`."""
     def write(files, variables, directory="etc"):
         for name, text in {"warren.conf": "loopback_users.guest = false\n", **files}.items():
             (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
@@ -46,7 +46,7 @@ def check(prepare):
     return run
 
 
-def admits(port, user, password):
+def logs_in(port, user, password):
     try:
         credentials = pika.PlainCredentials(user, password)
         pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", port, credentials=credentials)).close()
@@ -76,7 +76,7 @@ LOGINS = {
 
 
 @pytest.mark.parametrize("case", LOGINS)
-def test_a_given_login_replaces_guest(prepare, case):
+def test_configured_default_user_replaces_guest(prepare, case):
     port = free_port()
     settings = [
         f"listeners.tcp.default=127.0.0.1:{port}", "management.tcp.ip=127.0.0.1", f"management.tcp.port={free_port()}",
@@ -84,8 +84,8 @@ def test_a_given_login_replaces_guest(prepare, case):
     command = [BINARY, "server", "--config", "warren.conf", *(f"--set={setting}" for setting in settings)]
     with subprocess.Popen(command, **prepare(*LOGINS[case])) as server:
         try:
-            wait_for(lambda: admits(port, "app", "s3cret") or admits(port, "guest", "guest"))
-            assert not admits(port, "guest", "guest")
+            wait_for(lambda: logs_in(port, "app", "s3cret") or logs_in(port, "guest", "guest"))
+            assert not logs_in(port, "guest", "guest")
         finally:
             server.kill()
 
@@ -103,7 +103,8 @@ UNUSABLE = {
 
 
 @pytest.mark.parametrize("reason", UNUSABLE)
-def test_a_node_with_data_starts_and_closes_what_an_unusable_setting_protects(prepare, check, tmp_path, reason):
+def test_node_with_data_starts_but_closes_the_listeners_that_an_unusable_setting_protects(
+        prepare, check, tmp_path, reason):
     files, variables, expected = UNUSABLE[reason]
     plain, secure, http = free_port(), free_port(), free_port()
     certificate, key = Authority(tmp_path).sign("server", "/CN=localhost")
@@ -131,24 +132,24 @@ def test_a_node_with_data_starts_and_closes_what_an_unusable_setting_protects(pr
                 server.kill()
 
     with running({}, {}):
-        wait_for(lambda: admits(plain, "guest", "guest"))
+        wait_for(lambda: logs_in(plain, "guest", "guest"))
     with running(files, variables):
         wait_for(lambda: ask("vhost", "add", "written").returncode == 0)
         wait_for(lambda: [is_open(plain), is_open(secure)] == expected)
         wait_for(lambda: (ask("check", "ready").returncode == 0) == any(expected))
         assert reason in " ".join(ask("status").stdout.split())
         assert ask("check", "config").returncode != 0
-        assert [admits(plain, "guest", "guest"), is_open(secure)] == expected
+        assert [logs_in(plain, "guest", "guest"), is_open(secure)] == expected
     assert check({"warren.conf": own + "\nheartbeat = often"}, **variables)[0] is None
 
 
 @pytest.mark.parametrize("address", ["192.0.2.1:5672", "[2001:db8::1]:5672", '"192.0.2.1:5672"'])
 def test_an_address_of_another_machine_does_not_stop_a_node_with_data(check, address):
-    settings, complaints = check({"data/store": "", "etc/rabbitmq.conf": f"listeners.tcp.1 = {address}"})
-    assert settings and "is not an address of this machine; the node starts only because it has data" in complaints
+    settings, stderr = check({"data/store": "", "etc/rabbitmq.conf": f"listeners.tcp.1 = {address}"})
+    assert settings and "is not an address of this machine; the node starts only because it has data" in stderr
 
 
-def test_a_member_that_cannot_use_its_list_of_nodes_founds_no_cluster(prepare):
+def test_member_with_unusable_cluster_settings_does_not_form_a_new_cluster(prepare):
     http = free_port()
     own = f"listeners.tcp.1 = 127.0.0.1:{free_port()}\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = {http}"
     cluster = "node.name = n1\ncluster.secret = s\n" + "".join(
@@ -165,8 +166,8 @@ def test_a_member_that_cannot_use_its_list_of_nodes_founds_no_cluster(prepare):
     assert done.returncode == 1 and "cluster.failure_timeout = 5s" in done.stderr
 
 
-def test_advanced_config_becomes_keys(check):
-    settings, complaints = check({"advanced.config": """
+def test_advanced_config_is_translated_to_settings(check):
+    settings, stderr = check({"advanced.config": """
         [{rabbit, [
             {loopback_users, [<<"guest">>, <<"ops">>]}, {tcp_listeners, [{{127,0,0,1}, 5673}, {"::1", 5673}]},
             {auth_backends, [{rabbit_auth_backend_ldap, rabbit_auth_backend_internal}, rabbit_auth_backend_oauth2]},
@@ -188,20 +189,20 @@ def test_advanced_config_becomes_keys(check):
         "disk_free_limit.absolute": "1000000", "mqtt.allow_anonymous": "false", "mqtt.listeners.tcp": "none",
         "management.tcp.port": "15673", "management.tcp.ip": "127.0.0.1", "auth_oauth2.scope_aliases.a": "b c",
         "auth_oauth2.algorithms.1": "RS256", "auth_ldap.other_bind.user_dn": "cn=a"}
-    assert settings and {key: settings.get(key) for key in expected} == expected, complaints
-    assert "no effect" not in complaints
+    assert settings and {key: settings.get(key) for key in expected} == expected, stderr
+    assert "no effect" not in stderr
 
 
 def test_ldap_without_a_query_gets_a_warning(check):
     assert "every user of the directory" in check({"warren.conf": LDAP})[1]
-    settings, complaints = check({"warren.conf": LDAP, "advanced.config": QUERY})
-    assert (settings["auth_ldap.queries.vhost_access"], complaints) == ("{'constant', 'false'}", "")
+    settings, stderr = check({"warren.conf": LDAP, "advanced.config": QUERY})
+    assert (settings["auth_ldap.queries.vhost_access"], stderr) == ("{'constant', 'false'}", "")
 
 
-def test_keys_that_replace_advanced_config_keep_their_effect(check):
-    settings, complaints = check({"warren.conf": LDAP + "auth_ldap.groups.vhost = cn=a", "advanced.config": QUERY})
+def test_ldap_group_keys_take_precedence_over_advanced_config_queries(check):
+    settings, stderr = check({"warren.conf": LDAP + "auth_ldap.groups.vhost = cn=a", "advanced.config": QUERY})
     assert "auth_ldap.queries.vhost_access" not in settings
-    assert "auth_ldap.groups.vhost (warren.conf:3) takes precedence" in complaints
+    assert "auth_ldap.groups.vhost (warren.conf:3) takes precedence" in stderr
 
 
 @pytest.mark.parametrize("terms", [
@@ -211,16 +212,16 @@ def test_keys_that_replace_advanced_config_keep_their_effect(check):
     "[{rabbit, [{ssl_options, [{verify_fun, {fun a:b/3, []}}]}]}].",
     "[{rabbit, [{tcp_listener, []}]}].", '[{rabbit, [{loopback_user, [<<"a">>]}]}].'])
 def test_a_restriction_that_cannot_apply_stops_the_start(check, terms):
-    settings, complaints = check({"warren.conf": LDAP, "advanced.config": terms})
-    assert settings is None and "error: advanced.config" in complaints
+    settings, stderr = check({"warren.conf": LDAP, "advanced.config": terms})
+    assert settings is None and "error: advanced.config" in stderr
 
 
 @pytest.mark.parametrize("terms", [
     "[{rabbit, [{heartbeat, often}]}].", "[{rabbit, [{heartbeat, 1}]", "[{kernel, [{net_ticktime, 9}]}].", QUERY,
     "[{rabbit, [{credit_flow_default_credit, {400, 200}}]}].", "[{rabbitmq_shovel, [{shovels, [{one, []}]}]}]."])
 def test_other_unusable_terms_get_a_warning(check, terms):
-    settings, complaints = check({"advanced.config": terms})
-    assert settings and "warning: advanced.config" in complaints and "no effect" in complaints
+    settings, stderr = check({"advanced.config": terms})
+    assert settings and "warning: advanced.config" in stderr and "no effect" in stderr
 
 
 @pytest.mark.parametrize(("terms", "key"), [
@@ -231,10 +232,10 @@ def test_other_unusable_terms_get_a_warning(check, terms):
     ("rabbit, [{cluster_formation, [{peer_discovery_backend, rabbit_peer_discovery_k8s}]}]", "cluster_formation"),
     ("rabbitmq_mqtt, [{tcp_listeners, [1883]}]", "mqtt.listeners.tcp"),
     ('rabbitmq_mqtt, [{default_user, <<"admin">>}]', "mqtt.default_user")])
-def test_a_leftover_file_neither_opens_nor_stops_a_node(check, terms, key):
-    settings, complaints = check({"warren.conf": "", "advanced.config": f"[{{{terms}}}]."})
-    assert settings and not any(name.startswith(key) for name in settings), complaints
-    assert f"warning: advanced.config: {key}" in complaints
+def test_leftover_advanced_config_neither_loosens_access_nor_stops_the_start(check, terms, key):
+    settings, stderr = check({"warren.conf": "", "advanced.config": f"[{{{terms}}}]."})
+    assert settings and not any(name.startswith(key) for name in settings), stderr
+    assert f"warning: advanced.config: {key}" in stderr
 
 
 def test_a_leftover_file_keeps_the_configured_backends(check):
@@ -259,7 +260,7 @@ def test_a_leftover_file_does_not_lift_a_restriction(check, own, directory, vari
     ("rabbitmq.conf", "loopback_users.guest = true"),
     ("advanced.config", '[{rabbit, [{loopback_users, [<<"guest">>]}]}].')])
 @pytest.mark.parametrize("own", ["loopback_users.guest = false", "loopback_users = none"])
-def test_the_files_of_rabbitmq_can_limit_the_guest_of_the_image(check, own, name, text):
+def test_rabbitmq_files_can_restrict_the_guest_user_of_the_image(check, own, name, text):
     assert check({"warren.conf": own, f"etc/{name}": text})[0]["loopback_users.guest"] == "true"
 
 
@@ -267,18 +268,18 @@ def test_the_files_of_rabbitmq_can_limit_the_guest_of_the_image(check, own, name
     ("auth_mechanisms.1 = EXTERNAL", "auth_mechanisms.2 = PLAIN"),
     ("auth_backends.1 = internal", "auth_backends.2 = ldap"),
     ("listeners.tcp.local = 127.0.0.1:5672", "listeners.tcp.default = 5673")])
-def test_the_files_of_rabbitmq_extend_no_list_of_warren(check, own, other):
-    settings, complaints = check({"warren.conf": own, "etc/rabbitmq.conf": other})
-    assert settings and other.split()[0] not in settings and "takes precedence" in complaints
+def test_rabbitmq_files_do_not_extend_a_list_from_warren_conf(check, own, other):
+    settings, stderr = check({"warren.conf": own, "etc/rabbitmq.conf": other})
+    assert settings and other.split()[0] not in settings and "takes precedence" in stderr
 
 
-def test_leftover_variables_add_no_directory(check):
+def test_leftover_ldap_variables_do_not_add_a_backend(check):
     assert "auth_backends.1" not in check({}, "", ENABLE_LDAP="yes", LDAP_SERVERS="127.0.0.1")[0]
 
 
-def test_variables_for_tls_and_plugins_count_only_in_the_image(check):
-    settings, complaints = check({}, "", SSL_CERT_FILE="gone", PLUGINS="rabbitmq_mqtt")
-    assert settings == check({}, "")[0] and complaints.count("has no effect") == 2
+def test_tls_and_plugin_variables_apply_only_in_the_image(check):
+    settings, stderr = check({}, "", SSL_CERT_FILE="gone", PLUGINS="rabbitmq_mqtt")
+    assert settings == check({}, "")[0] and stderr.count("has no effect") == 2
 
 
 def test_an_address_in_a_variable_keeps_the_configured_ports(check):
@@ -299,10 +300,10 @@ def test_an_address_in_a_variable_keeps_the_configured_ports(check):
     ({"USERNAME": "client"}, "default_user", None),
     ({"DEFAULT_PASSWORD": "s3cret"}, "default_pass", None),
     ({"ENABLE_LDAP": "yes", "LDAP_SERVERS": "127.0.0.1,127.0.0.2"}, "auth_ldap.servers.2", "127.0.0.2")])
-def test_variables_become_keys(check, variables, key, value):
+def test_rabbitmq_variables_are_translated_to_settings(check, variables, key, value):
     files = {"plugins": "[rabbitmq_mqtt].", "etc/enabled_plugins": "[rabbitmq_stomp]."}
-    settings, complaints = check(files, **variables)
-    assert settings and settings.get(key) == value, complaints
+    settings, stderr = check(files, **variables)
+    assert settings and settings.get(key) == value, stderr
 
 
 def test_a_certificate_in_variables_closes_the_plain_listener(check, tmp_path):
@@ -312,10 +313,10 @@ def test_a_certificate_in_variables_closes_the_plain_listener(check, tmp_path):
     assert [settings.get(key) for key in keys] == ["none", "5671", "true"]
 
 
-def test_the_cookie_is_the_secret_of_a_cluster(check):
+def test_erlang_cookie_becomes_the_cluster_secret(check):
     nodes = "".join(f"cluster_formation.classic_config.nodes.{n} = n{n}@127.0.0.{n}\n" for n in (1, 2, 3))
-    settings, complaints = check({"warren.conf": nodes + "node.name = n1"}, ERLANG_COOKIE="s3cret")
-    assert settings and "cluster.secret" in settings, complaints
+    settings, stderr = check({"warren.conf": nodes + "node.name = n1"}, ERLANG_COOKIE="s3cret")
+    assert settings and "cluster.secret" in settings, stderr
 
 
 @pytest.mark.parametrize("variables", [
@@ -325,12 +326,12 @@ def test_a_login_that_cannot_be_read_stops_the_start(check, variables):
     assert check({"empty": "\n", "script": "DEFAULT_PASS=$(cat p)"}, **variables)[0] is None
 
 
-def test_other_variables_get_a_warning_unless_they_describe_a_service(check):
+def test_unused_variables_get_a_warning_unless_they_describe_a_kubernetes_service(check):
     unused = ["CONFIG_FILE", "DIST_PORT", "ERLANG_COOKIE", "LOGS", "USE_LONGNAME"]
-    settings, complaints = check(
+    settings, stderr = check(
         {}, **dict.fromkeys(unused, "1"), SERVICE_HOST="127.0.0.1", SERVICE_PORT_AMQP=5672, PORT_5672_TCP_PROTO="tcp",
         PORT="tcp://127.0.0.1:5672", NODE_PORT="tcp://127.0.0.1:5672", MNESIA_BASE="volume")
-    assert settings and [line.split()[1] for line in complaints.splitlines()] == [f"RABBITMQ_{name}" for name in unused]
+    assert settings and [line.split()[1] for line in stderr.splitlines()] == [f"RABBITMQ_{name}" for name in unused]
 
 
 def test_spaces_in_a_password_file_get_a_warning(check):
@@ -344,12 +345,12 @@ def test_a_password_from_standard_input_ends_at_any_line_break(node):
         command = [BINARY, "user", "add", user, "--node", f"http://127.0.0.1:{server.http}"]
         result = subprocess.run(command, input=text, capture_output=True, check=True)
         server.put(f"permissions/%2F/{user}", {"configure": "", "write": "", "read": ""})
-        assert admits(server.amqp, user, password)
+        assert logs_in(server.amqp, user, password)
         assert (b"white space" in result.stderr) == password.endswith(" ")
 
 
 @pytest.mark.parametrize("name", ["WARREN_DEFAULT_USR", "WARREN_LOAD_DEFINITION", "WARREN_DEFAULT_PASS_FILE"])
-def test_an_unusable_replacement_of_guest_admits_nobody(prepare, name):
+def test_invalid_default_user_setting_admits_nobody(prepare, name):
     port, http = free_port(), free_port()
     options = prepare({"warren.conf": "\n".join([
         f"listeners.tcp.1 = 127.0.0.1:{port}", "management.tcp.ip = 127.0.0.1", f"management.tcp.port = {http}",
@@ -363,7 +364,7 @@ def test_an_unusable_replacement_of_guest_admits_nobody(prepare, name):
         try:
             wait_for(lambda: check("ready") == 0)
             assert check("config") == 1
-            assert not admits(port, "guest", "guest") and not admits(port, "app", "guest")
+            assert not logs_in(port, "guest", "guest") and not logs_in(port, "app", "guest")
         finally:
             server.kill()
 
@@ -392,12 +393,12 @@ PEERS = {
 
 
 @pytest.mark.parametrize("case", PEERS)
-def test_a_member_that_knows_only_the_seed_prints_the_lines_to_write(check, case):
+def test_member_that_knows_only_the_seed_prints_the_configuration_to_add(check, case):
     files, variables = PEERS[case]
     assert check(files, NODENAME=SEED, **variables)[0]
-    settings, complaints = check(files, NODENAME=MEMBER, **variables)
-    assert settings is None and f"{NODES}1 = {SEED}\n    {NODES}2 = {MEMBER}" in complaints
-    lines = "\n".join(line for line in complaints.splitlines() if line.startswith("    "))
+    settings, stderr = check(files, NODENAME=MEMBER, **variables)
+    assert settings is None and f"{NODES}1 = {SEED}\n    {NODES}2 = {MEMBER}" in stderr
+    lines = "\n".join(line for line in stderr.splitlines() if line.startswith("    "))
     assert check({"etc/conf.d/a.conf": lines}, NODENAME=MEMBER, ERLANG_COOKIE="s3cret", **variables)[0]
 
 
@@ -410,7 +411,7 @@ def test_terms_that_ask_for_a_cluster_stop_a_first_start(check, terms):
     assert check({"etc/advanced.config": terms})[0] is None
 
 
-def test_a_list_from_0_and_a_cookie_file_describe_a_cluster(check, monkeypatch, tmp_path):
+def test_node_list_numbered_from_0_and_a_cookie_file_configure_a_cluster(check, monkeypatch, tmp_path):
     text = f"{NODES}0 = {SEED}\n{NODES}1 = {MEMBER}"
     monkeypatch.setenv("HOME", str(tmp_path))
     settings, _ = check({"etc/rabbitmq.conf": text, ".erlang.cookie": "s3cret\n"}, NODENAME=MEMBER)
@@ -422,7 +423,7 @@ def test_a_script_that_computes_a_restriction_stops_a_first_start(check, line):
     assert check({"etc/rabbitmq-env.conf": line})[0] is None
 
 
-def test_a_list_of_one_in_warrens_own_file_is_this_node(check):
+def test_single_entry_node_list_in_warren_conf_refers_to_this_node(check):
     assert check({"warren.conf": f"{NODES}1 = warren@127.0.0.1:25673"}, NODENAME="rabbit@localhost")[0]
 
 
@@ -432,13 +433,13 @@ def test_ordinary_files_and_variables_are_accepted(check, tmp_path):
         "etc/rabbitmq-env.conf": "NODENAME=rabbit@$(hostname --ip-address)"}
     settings, _ = check(files, LOG_BASE=tmp_path, DEFAULT_VHOST="", DEFAULT_USER="", NODENAME="", CLUSTER_NODE_NAME="")
     assert settings["log.dir"] == str(tmp_path) and not {"default_vhost", "default_user"} & set(settings)
-    settings, complaints = check(files, LOG_BASE=tmp_path / "missing")
-    assert settings and "not writable" in complaints
+    settings, stderr = check(files, LOG_BASE=tmp_path / "missing")
+    assert settings and "not writable" in stderr
 
 
 @pytest.fixture
 def serve(prepare, tmp_path):
-    """Runs a node behind a proxy, and yields whether it admits `guest` from an address."""
+    """Runs a node that expects the PROXY protocol. Yields a function that tests a `guest` login from an address."""
     port = free_port()
     own = "\n".join([
         "loopback_users.guest = false", "stomp.proxy_protocol = true", f"stomp.listeners.tcp.1 = 127.0.0.1:{port}",

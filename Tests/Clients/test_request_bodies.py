@@ -1,4 +1,4 @@
-"""Large HTTP requests wait for each other, and stay within the node's memory limit."""
+"""Large HTTP requests are admitted in turn, so that the node stays within its memory limit."""
 import base64
 import http.client
 import json
@@ -12,7 +12,7 @@ LARGEST = 20_000_000
 MOVE = "queues/%2F/q/messages/move"
 
 
-def filled(start, part, end):
+def largest_body(start, part, end):
     return start + part * ((LARGEST - len(start) - len(end)) // len(part)) + end
 
 
@@ -46,8 +46,8 @@ def node(tmp_path):
     (MOVE, (b'{"ids":"', b"x", b'"}'), 400, "destination"),
     ("exchanges/%2F/amq.direct/publish", (b'{"routing_key":"","payload":"', b"x", b'"}'), 400, "larger"),
 ], ids=["small values", "import", "one text", "publish"])
-def test_ten_of_the_largest_requests_raise_no_alarm(node, path, parts, status, text):
-    body = filled(*parts)
+def test_ten_concurrent_maximum_size_requests_raise_no_memory_alarm(node, path, parts, status, text):
+    body = largest_body(*parts)
     with ThreadPoolExecutor(10) as pool:
         answers = list(pool.map(lambda number: post(node, path, body, is_chunked=number % 2), range(10)))
     assert all(answer[0] == status and text in answer[1] for answer in answers), answers
@@ -61,22 +61,22 @@ def test_a_user_without_permission_is_refused_before_the_body_has_arrived(node, 
     node.put("users/visitor", {"password": "guest", "tags": "management"})
     node.put("permissions/%2F/visitor", {"configure": "", "write": "", "read": ""})
     assert begin(node, path, LARGEST, "visitor").getresponse().status in (401, 403)
-    # Like urllib, this client closes its connection after one request, and reads only when it has sent all.
+    # Like urllib, this client closes its connection after one request, and reads only after it has sent the whole body.
     connection = http.client.HTTPConnection("127.0.0.1", node.http, timeout=60)
     login = "Basic " + base64.b64encode(b"visitor:guest").decode()
     connection.request("POST", f"/api/{path}", b" " * LARGEST, {"Authorization": login, "Connection": "close"})
     assert connection.getresponse().status in (401, 403)
 
 
-def test_uploads_that_stall_early_hold_up_nobody(node):
+def test_uploads_that_stall_early_do_not_block_other_requests(node):
     stalled = [begin(node, MOVE, LARGEST) for _ in range(20)]
     for connection in stalled:
         connection.send(b" " * 100_000)
-    assert post(node, MOVE, filled(b'{"ids":"', b"x", b'"}'))[0] == 400
+    assert post(node, MOVE, largest_body(b'{"ids":"', b"x", b'"}'))[0] == 400
     assert select.select([connection.sock for connection in stalled], [], [], 0)[0] == []
 
 
-def test_a_small_request_passes_an_unfinished_upload_and_a_large_one_ends_it(node):
+def test_small_request_overtakes_a_stalled_upload_and_a_large_request_aborts_it(node):
     stalled = begin(node, MOVE, LARGEST)
     stalled.send(b" " * 19_000_000)
     message = {"routing_key": "q", "payload": "x", "payload_encoding": "string", "properties": {}}

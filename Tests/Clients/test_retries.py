@@ -1,4 +1,4 @@
-"""Trouble with one message or one target neither reorders nor stops the others."""
+"""A failing message or an unavailable target neither reorders nor blocks the other messages."""
 import socket
 
 import pika
@@ -49,20 +49,21 @@ def numbers(channel, queue, count):
 
 @pytest.mark.parametrize(
     ("trouble", "count", "size"), [("missing", 1_200, 0), ("full", 1_200, 0), ("full", 24, 1 << 20)])
-def test_blocked_dead_letters_delay_no_others(channel, declare, delay, management, name, trouble, count, size):
-    api, healthy, sick = management(3), declare("healthy"), f"{name}-sick"
+def test_blocked_dead_letters_do_not_delay_other_targets(
+        channel, declare, delay, management, name, trouble, count, size):
+    api, healthy, blocked = management(3), declare("healthy"), f"{name}-sick"
     if trouble == "full":
         declare("sick", max_length=2, overflow="reject-publish")
-    delay(sick, range(count), size)
+    delay(blocked, range(count), size)
     delay(healthy, [7])
     assert numbers(channel, healthy, 1) == [7]
     api.get("vhosts?current=true")
-    api.wait(lambda: f"'{sick}'" in api.get(f"queues/%2F/{name}-delay/why")["sentence"])
+    api.wait(lambda: f"'{blocked}'" in api.get(f"queues/%2F/{name}-delay/why")["sentence"])
 
     if trouble == "missing":
         declare("sick")
-    delay(sick, [count])
-    assert numbers(channel, sick, count + 1) == list(range(count + 1))
+    delay(blocked, [count])
+    assert numbers(channel, blocked, count + 1) == list(range(count + 1))
     api.wait(lambda: api.get(f"queues/%2F/{name}-delay")["messages_dlx"] == 0)
 
 
@@ -77,7 +78,7 @@ def test_an_operator_can_delete_blocked_dead_letters(channel, declare, delay, ma
 
 
 @pytest.mark.parametrize("moves", [False, True])
-def test_taking_one_blocked_dead_letter_repeats_no_other(connect, channel, declare, management, name, moves):
+def test_removing_one_blocked_dead_letter_duplicates_no_other(connect, channel, declare, management, name, moves):
     api, orders = management(1), 2_500
     source = declare("source", message_ttl=0, dead_letter_exchange="amq.direct")
     targets = {declare("audit"): "order", declare("full", max_length=1, overflow="reject-publish"): "order"}
@@ -99,7 +100,7 @@ def test_taking_one_blocked_dead_letter_repeats_no_other(connect, channel, decla
 
 @pytest.mark.parametrize("limit", [
     {"max_length": 1, "overflow": "reject-publish"}, {"group_by": "routing-key", "group_max_length": 1}])
-def test_a_full_queue_refuses_a_delayed_message_only_if_its_publisher_is_told(connect, channel, declare, limit):
+def test_full_queue_refuses_a_delayed_message_only_if_the_publisher_uses_confirms(connect, channel, declare, limit):
     queue, later = declare("jobs", **limit), pika.BasicProperties(headers={"x-delay": 3_000})
     channel.basic_publish("", queue, b"0")
     with pytest.raises(pika.exceptions.NackError):
@@ -111,7 +112,7 @@ def test_a_full_queue_refuses_a_delayed_message_only_if_its_publisher_is_told(co
 
 
 @pytest.mark.long
-def test_an_outage_parks_no_job_unless_the_user_has_set_a_limit(connect, channel, declare, management):
+def test_repeated_nacks_park_a_job_only_with_an_explicit_delivery_limit(connect, channel, declare, management):
     queues = {declare("default"): 0, declare("chosen", delivery_limit=20): 1}
     attempts = {queue: [] for queue in queues}
 
@@ -133,7 +134,7 @@ def test_an_outage_parks_no_job_unless_the_user_has_set_a_limit(connect, channel
 
 
 @pytest.mark.parametrize("is_single", [True, False])
-def test_a_message_that_backs_off_is_not_overtaken(channel, declare, is_single):
+def test_message_in_retry_backoff_is_not_overtaken(channel, declare, is_single):
     queue = declare("events", single_active_consumer=is_single)
     for number in range(1, 6):
         channel.basic_publish("", queue, b"%d" % number)
@@ -150,7 +151,7 @@ def test_a_message_that_backs_off_is_not_overtaken(channel, declare, is_single):
     assert seen == [1] * 12 + [2, 3, 4, 5]
 
 
-def test_a_poison_task_is_blamed_while_older_tasks_run(connect, channel, declare):
+def test_only_the_poison_message_is_dead_lettered_when_it_crashes_its_worker(connect, channel, declare):
     failed = declare("failed")
     queue = declare("tasks", delivery_limit=2, dead_letter_exchange="", dead_letter_routing_key=failed)
     for body in (b"1", b"2", b"3", b"poison"):
@@ -159,7 +160,7 @@ def test_a_poison_task_is_blamed_while_older_tasks_run(connect, channel, declare
     channel.basic_consume(failed, lambda *delivery: dead.append(delivery[3]), auto_ack=True)
 
     def worker_dies():
-        """Starts every task that arrives. The harmless ones end only once the queue sends no more."""
+        """Starts every task that arrives. Harmless tasks finish only when the queue sends no more."""
         worker, running = connect(2).channel(), []
         worker.basic_qos(prefetch_count=10)
         for method, _, body in worker.consume(queue, inactivity_timeout=0.2):

@@ -1,4 +1,4 @@
-"""What users with few rights may do and see by the management API, and what pages of other sites may."""
+"""What restricted users may do and see in the management API, and which cross-site requests are refused."""
 import urllib.parse
 import urllib.request
 
@@ -12,30 +12,30 @@ from waiting import wait_for
 
 @pytest.fixture
 def ann(management, name):
-    """Her rights are for what begins with her name."""
-    operators = management()
-    assert operators.put(f"users/{name}", {"password": "p", "tags": "management"}) == 201
+    """A user with permissions only for names that begin with her user name."""
+    admin = management()
+    assert admin.put(f"users/{name}", {"password": "p", "tags": "management"}) == 201
     rights = {"configure": f"^{name}", "write": f"^{name}", "read": f"^{name}"}
-    assert operators.put(f"permissions/%2F/{name}", rights) == 201
+    assert admin.put(f"permissions/%2F/{name}", rights) == 201
     yield User(name)
-    operators.delete(f"users/{name}")
+    admin.delete(f"users/{name}")
 
 
-def test_pages_of_other_sites_change_nothing(ann):
-    """Over plain HTTP browsers say no more than where the page is from."""
-    operators, path = User("guest", "guest"), f"queues/%2F/{ann.name}"
+def test_cross_site_requests_are_refused(ann):
+    """Over plain HTTP, browsers send only the page's origin."""
+    admin, path = User("guest", "guest"), f"queues/%2F/{ann.name}"
     own = f"http://127.0.0.1:{http_port(1)}"
     foreign = [
         {"Origin": "http://evil.test"}, {"Origin": "null"}, {"Referer": "http://evil.test/page"},
         {"Sec-Fetch-Site": "cross-site"}, {"Sec-Fetch-Site": "same-site", "Origin": own}]
     for headers in foreign:
-        assert operators.ask("PUT", path, {}, headers)[0] == 403, headers
-    assert operators.ask("GET", path)[0] == 404
-    assert operators.ask("PUT", path, {}, {"Origin": own})[0] == 201
-    assert operators.ask("DELETE", path, None, {"Sec-Fetch-Site": "same-origin"})[0] == 204
+        assert admin.ask("PUT", path, {}, headers)[0] == 403, headers
+    assert admin.ask("GET", path)[0] == 404
+    assert admin.ask("PUT", path, {}, {"Origin": own})[0] == 201
+    assert admin.ask("DELETE", path, None, {"Sec-Fetch-Site": "same-origin"})[0] == 204
 
 
-def test_who_does_not_see_a_virtual_host_does_not_learn_of_it(ann, management):
+def test_inaccessible_virtual_host_looks_like_a_missing_one(ann, management):
     management().put(f"vhosts/{ann.name}", {})
     try:
         for path in ["vhosts/{}", "queues/{}", "exchanges/{}/amq.direct", "bindings/{}", "vhosts/{}/connections"]:
@@ -44,29 +44,29 @@ def test_who_does_not_see_a_virtual_host_does_not_learn_of_it(ann, management):
         management().delete(f"vhosts/{ann.name}")
 
 
-def test_dead_letters_go_where_their_owner_may_write(ann):
-    operators, path = User("guest", "guest"), f"queues/%2F/{ann.name}"
+def test_dead_letter_exchange_needs_write_permission_on_first_declare(ann):
+    admin, path = User("guest", "guest"), f"queues/%2F/{ann.name}"
     queue = {"durable": True, "arguments": {"x-dead-letter-exchange": "amq.fanout"}}
     assert ann.ask("PUT", path, queue)[0] == 401
-    assert operators.ask("GET", path)[0] == 404
-    # What somebody else has made is declared again by applications that may do less.
-    assert operators.ask("PUT", path, queue)[0] == 201
+    assert admin.ask("GET", path)[0] == 404
+    # An application with fewer permissions may redeclare a queue that another user has created.
+    assert admin.ask("PUT", path, queue)[0] == 201
     assert ann.ask("PUT", path, queue)[0] == 204
     assert ann.ask("PUT", path, {**queue, "arguments": {"x-dead-letter-exchange": "amq.topic"}})[0] == 400
     assert ann.ask("DELETE", path)[0] == 204
 
 
-def test_who_may_not_read_a_queue_is_not_told_of_its_kind(ann):
-    operators, path = User("guest", "guest"), f"queues/%2F/x{ann.name}"
-    wish = {"count": 1, "ackmode": "reject_requeue_true", "encoding": "auto"}
+def test_get_without_read_permission_does_not_reveal_the_queue_type(ann):
+    admin, path = User("guest", "guest"), f"queues/%2F/x{ann.name}"
+    get_request = {"count": 1, "ackmode": "reject_requeue_true", "encoding": "auto"}
     arguments = {"x-queue-type": "quorum", "x-single-active-consumer": True}
-    assert operators.ask("PUT", path, {"arguments": arguments})[0] == 201
-    assert operators.ask("POST", path + "/get", wish)[0] == 400
-    assert ann.ask("POST", path + "/get", wish)[0] == 401
-    assert operators.ask("DELETE", path)[0] == 204
+    assert admin.ask("PUT", path, {"arguments": arguments})[0] == 201
+    assert admin.ask("POST", path + "/get", get_request)[0] == 400
+    assert ann.ask("POST", path + "/get", get_request)[0] == 401
+    assert admin.ask("DELETE", path)[0] == 204
 
 
-def test_consumers_are_shown_to_their_users(ann, connect):
+def test_user_sees_only_own_consumers(ann, connect):
     channel = connect().channel()
     channel.queue_declare(ann.name, durable=True)
     channel.basic_consume(ann.name, lambda *_: None, consumer_tag="private")
@@ -82,10 +82,10 @@ def test_consumers_are_shown_to_their_users(ann, connect):
     channel.queue_delete(ann.name)
 
 
-def test_an_overview_is_of_what_its_user_sees(ann, management, connect):
-    operators = management()
-    assert operators.put(f"vhosts/{ann.name}", {}) == 201
-    assert operators.put(f"queues/{ann.name}/hidden", {}) == 201
+def test_overview_counts_only_what_its_user_may_see(ann, management, connect):
+    admin = management()
+    assert admin.put(f"vhosts/{ann.name}", {}) == 201
+    assert admin.put(f"queues/{ann.name}/hidden", {}) == 201
     everything = User("guest", "guest").ask("GET", "overview")[1]
     own = connect(credentials=pika.PlainCredentials(ann.name, "p")).channel()
     own.confirm_delivery()
@@ -103,44 +103,44 @@ def test_an_overview_is_of_what_its_user_sees(ann, management, connect):
     name = everything["node"]
     for path in ("nodes", f"nodes/{name}", f"nodes/{name}/memory", f"nodes/{name}/recovery"):
         assert ann.ask("GET", path)[0] == 401, path
-    assert operators.put(f"users/{ann.name}", {"password": "p", "tags": "monitoring"}) == 204
+    assert admin.put(f"users/{ann.name}", {"password": "p", "tags": "monitoring"}) == 204
     assert ann.ask("GET", "overview")[1]["node"] == name
     assert ann.ask("GET", "nodes")[0] == 200
-    operators.delete(f"vhosts/{ann.name}")
+    admin.delete(f"vhosts/{ann.name}")
     own.queue_delete(ann.name)
     own.exchange_delete(ann.name)
 
 
-def test_patterns_are_pcres_and_end(ann, management):
-    operators = management()
-    operators.put(f"queues/%2F/{ann.name}.Dlq", {})
+def test_name_filters_use_pcre_and_always_terminate(ann, management):
+    admin = management()
+    admin.put(f"queues/%2F/{ann.name}.Dlq", {})
     search = "queues?page=1&use_regex=true&name="
     own = f"^{ann.name.upper()}"
     for pattern, found in {own: 1, own + r".*(?<!\.dlq)$": 0, own + r".*\bdlq\b": 1, "[" * 5_000: None}.items():
         status, answer = ann.ask("GET", search + urllib.parse.quote(pattern))
         assert (status, answer.get("filtered_count")) == ((200, found) if found is not None else (400, None)), pattern
-    # Each letter more would double the time.
-    operators.put(f"queues/%2F/{ann.name}-{'a' * 60}2", {})
+    # With unlimited backtracking, each additional letter would double the time.
+    admin.put(f"queues/%2F/{ann.name}-{'a' * 60}2", {})
     assert ann.ask("GET", search + urllib.parse.quote("^([a-z_-]+-?)+$"))[0] == 200
     deep = "[" * 1_400 + "a" + "]" * 1_400
     policy = {"pattern": deep, "definition": {"max-length": 9}}
-    assert operators.ask("PUT", f"policies/%2F/{ann.name}", policy)[0] in (201, 400)
-    operators.delete(f"policies/%2F/{ann.name}")
+    assert admin.ask("PUT", f"policies/%2F/{ann.name}", policy)[0] in (201, 400)
+    admin.delete(f"policies/%2F/{ann.name}")
     for queue in (f"{ann.name}.Dlq", f"{ann.name}-{'a' * 60}2"):
-        operators.delete(f"queues/%2F/{queue}")
+        admin.delete(f"queues/%2F/{queue}")
 
 
-def test_what_counts_as_loaded_is_an_administrators(ann, management):
+def test_only_administrators_change_the_definitions_checksum(ann, management):
     assert management().put(f"users/{ann.name}", {"password": "p", "tags": "policymaker"}) == 204
     for method, body in (("PUT", {"value": "x"}), ("DELETE", None)):
         assert ann.ask(method, "global-parameters/internal_definitions_checksum", body)[0] == 401
 
 
-def test_many_columns_are_quick(ann):
+def test_request_with_thousands_of_columns_succeeds(ann):
     assert ann.ask("GET", "exchanges?columns=" + ",".join(["name"] * 4_000))[0] == 200
 
 
-def test_an_empty_password_logs_nobody_in(ann, management):
+def test_empty_password_is_always_refused(ann, management):
     assert management().put(f"users/{ann.name}", {"password": "", "tags": "administrator"}) == 204
     assert User(ann.name, "").ask("GET", "whoami")[0] == 401
 
@@ -150,7 +150,7 @@ PAGES = ["metrics", "metrics/per-object", "metrics/detailed?family=queue_coarse_
 
 
 def samples(page, node):
-    """All that Prometheus would take from a page; what it could not parse raises."""
+    """Returns all samples that Prometheus would scrape from a page. Raises if the page cannot be parsed."""
     with urllib.request.urlopen(f"http://127.0.0.1:{http_port(node)}/{page}", timeout=20) as answer:
         families = text_string_to_metric_families(answer.read().decode())
         return [sample for family in families for sample in family.samples]
@@ -163,10 +163,10 @@ def await_label(page, label, value):
 
 
 @pytest.mark.parametrize("odd", ODD)
-def test_metrics_are_parsed_whatever_queues_are_called(ann, odd):
+def test_metrics_parse_with_special_characters_in_queue_names(ann, odd):
     asked = ann.name + odd + "end"
     path = "queues/%2F/" + urllib.parse.quote(asked, safe="")
-    # Line ends are no part of a queue's name.
+    # Line breaks are stripped from queue names.
     queue = asked.replace("\r", "").replace("\n", "")
     assert ann.ask("PUT", path, {"durable": True})[0] == 201
     try:
@@ -177,14 +177,14 @@ def test_metrics_are_parsed_whatever_queues_are_called(ann, odd):
 
 
 @pytest.mark.parametrize("odd", ODD)
-def test_metrics_are_parsed_whatever_else_is_called(ann, connect, odd):
-    """A virtual host, a user who works there, and an exchange and a queue that he uses have the same name."""
-    operators, name = User("guest", "guest"), ann.name[-40:] + odd + "end"
+def test_metrics_parse_with_special_characters_in_other_names(ann, connect, odd):
+    """A virtual host, one of its users, an exchange and a queue all have the same name."""
+    admin, name = User("guest", "guest"), ann.name[-40:] + odd + "end"
     quoted = urllib.parse.quote(name, safe="")
-    assert operators.ask("PUT", f"vhosts/{quoted}", {})[0] == 201
-    assert operators.ask("PUT", f"users/{quoted}", {"password": "p", "tags": "management"})[0] == 201
+    assert admin.ask("PUT", f"vhosts/{quoted}", {})[0] == 201
+    assert admin.ask("PUT", f"users/{quoted}", {"password": "p", "tags": "management"})[0] == 201
     rights = {"configure": ".*", "write": ".*", "read": ".*"}
-    assert operators.ask("PUT", f"permissions/{quoted}/{quoted}", rights)[0] == 201
+    assert admin.ask("PUT", f"permissions/{quoted}/{quoted}", rights)[0] == 201
     try:
         channel = connect(virtual_host=name, credentials=pika.PlainCredentials(name, "p")).channel()
         channel.confirm_delivery()
@@ -195,5 +195,5 @@ def test_metrics_are_parsed_whatever_else_is_called(ann, connect, odd):
         for page in PAGES:
             await_label(page, "vhost", name)
     finally:
-        operators.ask("DELETE", f"vhosts/{quoted}")
-        operators.ask("DELETE", f"users/{quoted}")
+        admin.ask("DELETE", f"vhosts/{quoted}")
+        admin.ask("DELETE", f"users/{quoted}")

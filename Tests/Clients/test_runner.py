@@ -1,4 +1,4 @@
-"""Tests/run and .ci/run: which tests run, in which order, and what a failure leaves."""
+"""Tests/run and .ci/run: which tests run, in which order, and what evidence a failure leaves."""
 import itertools
 import pathlib
 import subprocess
@@ -24,14 +24,14 @@ def paths_of(some_jobs):
     return sorted(path for job in some_jobs for path in job.paths)
 
 
-def test_the_jobs_hold_every_test_file_once():
+def test_jobs_cover_every_test_file_exactly_once():
     files = sorted(
         str(path.relative_to(ROOT)) for folder in ["Clients", "Conformance", "Applications", "Chaos"]
         for path in (ROOT / "Tests" / folder).rglob("test_*.py"))
     assert paths_of(process_jobs()) == files
     core = process_tests.core_jobs(parse(["core"]))
     assert paths_of(core) and paths_of(core + process_jobs("rest")) == files
-    # The name is also that of the log and of the cluster.
+    # A job's name also names its log and its cluster, so it must be unique.
     assert len({job.name for job in process_jobs()}) == len(process_jobs())
 
 
@@ -56,7 +56,7 @@ def test_seeds_are_divided_without_a_gap():
     assert [divide(text, 2) for text in ["4..4", "9..3", "7"]] == [["4..4"], ["9..3"], ["7"]]
 
 
-def test_each_commit_has_seeds_of_its_own():
+def test_each_commit_gets_different_seeds():
     def commands(commit):
         return [" ".join(job.command) for job in Simulation(parse([])).new_seeds(commit)]
 
@@ -83,7 +83,7 @@ def test_no_two_lanes_use_the_same_ports_at_once(job, count):
     assert all(one.ended <= other.began for one, other in itertools.pairwise(on_host))
 
 
-def test_a_job_that_would_end_too_late_is_left_out_unless_it_is_the_first(job):
+def test_job_that_would_miss_the_deadline_is_skipped_unless_it_is_first(job):
     first, long, short = job("first", seconds=9000), job("long", seconds=9000), job("short")
     turns = []
     assert lanes.run([first, long, short], 1, turns.append, deadline=time.monotonic() + 900) == [long]
@@ -111,7 +111,7 @@ def test_a_failed_seed_names_the_command_that_replays_it(job):
 
 
 @pytest.fixture
-def further(monkeypatch):
+def non_gate_jobs(monkeypatch):
     """The jobs outside the gate."""
     monkeypatch.setenv("WARREN_BINARY", BINARY)
     every = process_jobs("rest") + Simulation(parse(["rest"])).planted(["blind-append"])
@@ -119,35 +119,35 @@ def further(monkeypatch):
 
 
 def test_the_gate_stays_short():
-    """To add to it, make something in it shorter."""
+    """To add a job to the gate, shorten one that is already in it."""
     gate = [job for job in process_jobs("rest") if selection.is_in_gate(job)]
     assert "chaos-stored_data" in [job.name for job in gate] and sum(job.seconds for job in gate) <= 1800
 
 
-def test_every_pattern_of_the_selection_names_something(further):
-    names = [job.name for job in process_jobs() + further]
+def test_every_selection_pattern_matches_a_job_or_a_file(non_gate_jobs):
+    names = [job.name for job in process_jobs() + non_gate_jobs]
     for pattern in [*selection.GATE, *" ".join(selection.SUBJECTS.values()).split()]:
         assert any(selection.matches(name, [pattern]) for name in names), pattern
     for pattern in " ".join(selection.SUBJECTS).split():
         assert any(ROOT.glob(pattern)), pattern
 
 
-def test_tests_whose_subject_has_changed_go_first(further):
+def test_tests_whose_subject_has_changed_go_first(non_gate_jobs):
     files = ["Sources/Clustering/Discovery/New.swift", "Tests/Chaos/test_storm.py", "Tests/Support/slapd.py"]
-    changed, others = selection.ranked(further, selection.Change("commit", "base", files))
+    changed, others = selection.ranked(non_gate_jobs, selection.Change("commit", "base", files))
     names = [job.name for job in changed]
     assert names[0] == "chaos-storm" and {"clients-discovery", "clients-ldap"} <= set(names)
-    assert "chaos-console" in [job.name for job in others] and len(changed + others) == len(further)
+    assert "chaos-console" in [job.name for job in others] and len(changed + others) == len(non_gate_jobs)
 
 
 @pytest.mark.parametrize("files", [[], ["Sources/Machines/Raft/A", "Sources/Broker/Gateway/B", "Chaos/heal", "docs/C"]])
-def test_every_test_has_its_turn_even_on_the_slowest_machine(further, files):
-    waiting = {job.name for job in further}
+def test_every_job_is_eventually_selected_even_on_the_slowest_machine(non_gate_jobs, files):
+    waiting = {job.name for job in non_gate_jobs}
     for commit in range(2000):
         if not waiting:
             break
-        order = selection.merged(*selection.ranked(further, selection.Change(str(commit), "", files)))
-        assert len({job.name for job in order}) == len(order) == len(further)
+        order = selection.merged(*selection.ranked(non_gate_jobs, selection.Change(str(commit), "", files)))
+        assert len({job.name for job in order}) == len(order) == len(non_gate_jobs)
         lanes_busy = [0] * 4
         for job in order:
             if job is order[0] or min(lanes_busy) + job.seconds <= LEAST_SECONDS_AFTER_GATE:
@@ -189,7 +189,7 @@ def test_starts_anew():
 
 
 def run_in_ci(tmp_path, tests):
-    """Runs these tests in place of a file of the core, which needs no further tools, on the executable under test."""
+    """Runs `tests` in place of a core test file, which needs no extra tools, against the executable under test."""
     checkout = Checkout(tmp_path)
     (tmp_path / "Tests/Chaos/test_rejoin.py").write_text(tests)
     build = f"#!/bin/sh\nmkdir -p .build/release; ln -s {BINARY} .build/release/warren; : >.build/build.log"
@@ -227,7 +227,7 @@ def test_does_not_end():
 """
 
 
-def test_ctrl_c_stops_the_cluster_of_a_test_that_does_not_end(tmp_path):
+def test_ctrl_c_stops_the_cluster_of_a_hanging_test(tmp_path):
     done = run_in_ci(tmp_path, INTERRUPTED_TEST)
     assert done.returncode == 130, done
     assert subprocess.run(["pgrep", "-af", f"{tmp_path}/.*/warren.conf"], capture_output=True).stdout == b""

@@ -22,7 +22,7 @@ def channel(warren, name):
 
 
 @pytest.mark.parametrize("protocol", ["amqp091", "amqp10"])
-def test_a_loop_that_a_later_binding_closes_stops_the_shovel_until_it_is_removed(warren, channel, name, protocol):
+def test_routing_loop_from_a_later_binding_stops_the_shovel_until_it_is_removed(warren, channel, name, protocol):
     ends = {"src_queue": name, "dest_exchange": name, "dest_exchange_key": "k"} if protocol == "amqp091" else {
         "src_protocol": protocol, "src_address": queue_address(name),
         "dest_protocol": protocol, "dest_address": exchange_address(name, "k")}
@@ -50,7 +50,7 @@ def test_a_shovel_from_an_exchange_does_not_feed_itself(warren, channel, name, p
     assert warren.depth(f"{name}-copies") == 1
 
 
-def test_a_ring_of_shovels_is_held_only_while_it_makes_copies(warren, channel, name):
+def test_ring_of_shovels_is_stopped_only_while_it_multiplies_messages(warren, channel, name):
     channel.queue_declare(f"{name}-next", durable=True)
     channel.queue_bind(f"{name}-next", name, "k")
     with (Shovel(warren, f"{name}-back", src_queue=f"{name}-next", dest_queue=name) as back,
@@ -63,7 +63,7 @@ def test_a_ring_of_shovels_is_held_only_while_it_makes_copies(warren, channel, n
         wait_for(lambda: back.status()["forwarded"] >= 3)
 
 
-def test_only_a_message_that_would_return_is_held(warren, channel, name):
+def test_only_a_message_that_would_return_to_the_source_is_held(warren, channel, name):
     channel.queue_bind(name, name, "back")
     with Shovel(warren, name, src_queue=name, dest_exchange=name) as shovel:
         warren.publish(name, numbered(0, 10))
@@ -82,7 +82,7 @@ def test_a_random_exchange_may_return_messages_to_the_source(warren, channel, na
 
 
 @pytest.mark.parametrize("broker", ["warren", pytest.param("rabbitmq", marks=pytest.mark.long)])
-def test_retries_to_an_exchange_with_a_full_queue_slow_down(request, warren, name, broker):
+def test_retries_to_an_exchange_with_a_full_queue_back_off(request, warren, name, broker):
     target = request.getfixturevalue(broker)
     with target.channel() as channel:
         channel.exchange_declare(name, "fanout")

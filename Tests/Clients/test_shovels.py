@@ -44,7 +44,7 @@ def test_messages_arrive_unchanged(here, there, name):
     pytest.param("identical", "push", marks=pytest.mark.long),
     ("identical", "pull"),
 ])
-def test_cuts_neither_lose_nor_double_messages(here, there, proxy, name, direction, kind):
+def test_disconnects_neither_lose_nor_duplicate_messages(here, there, proxy, name, direction, kind):
     source, target = (here, there) if direction == "push" else (there, here)
     sent = numbered(0, 3000, 1000) if kind == "distinct" else [b"x" * 1000] * 3000
     source.declare(name)
@@ -58,7 +58,7 @@ def test_cuts_neither_lose_nor_double_messages(here, there, proxy, name, directi
     assert link.accepted > 3
 
 
-def test_a_shovel_from_a_stream_continues_after_a_cut(here, there, proxy, name):
+def test_stream_shovel_continues_after_a_disconnect(here, there, proxy, name):
     sent = numbered(0, 3000, 1000)
     there.declare(name, {"x-queue-type": "stream"})
     here.declare(name)
@@ -73,7 +73,7 @@ def test_a_shovel_from_a_stream_continues_after_a_cut(here, there, proxy, name):
     assert link.accepted > 2
 
 
-def test_a_shovel_from_the_end_of_a_stream_misses_nothing_while_it_is_cut_off(here, there, proxy, name):
+def test_shovel_from_the_end_of_a_stream_misses_nothing_while_disconnected(here, there, proxy, name):
     there.declare(name, {"x-queue-type": "stream"})
     link = proxy(there.amqp)
     with Shovel(
@@ -118,7 +118,7 @@ def test_a_missing_target_exchange_is_reported_before_the_first_message(here, na
 
 @pytest.mark.parametrize("arguments", [
     ["shovel", "create", "s", "--dest-uri-file"], ["shovel", "create", "s"], ["shovel", "list", "--node"]])
-def test_a_misplaced_uri_is_quoted_without_its_password(here, arguments):
+def test_misplaced_uri_is_printed_without_its_password(here, arguments):
     command = [BINARY, *arguments, "amqp://app:s3cr3t@127.0.0.1", "--node", f"127.0.0.1:{here.http}"]
     command = command[:-2] if "--node" in arguments else command
     done = subprocess.run(command, capture_output=True, text=True, check=False)
@@ -183,7 +183,7 @@ def test_a_shovel_between_exchanges_collects_messages_while_it_is_paused(here, t
     wait_for(lambda: not buffers())
 
 
-def test_forward_headers_and_publish_properties(here, there, name):
+def test_shovel_adds_forward_headers_and_publish_properties(here, there, name):
     with Shovel(
             here, name, target=there.uri(), src_queue=name, dest_queue=name, dest_add_forward_headers=True,
             dest_add_timestamp_header=True, dest_publish_properties={"app_id": "new", "priority": 3}) as shovel:
@@ -200,7 +200,7 @@ def test_forward_headers_and_publish_properties(here, there, name):
 
 
 @pytest.mark.parametrize("limit, moved", [("queue-length", 250), (0, 0), (1, 1), (130, 130)])
-def test_delete_after(here, name, limit, moved):
+def test_delete_after_moves_that_many_messages_and_deletes_the_shovel(here, name, limit, moved):
     target = f"{name}-target"
     here.declare(name)
     here.declare(target)
@@ -222,7 +222,7 @@ def test_a_wrong_password_is_reported_but_never_shown(here, there, name):
     assert "s3cr3t" not in json.dumps([shown, refusal]) + here.log() + there.log()
 
 
-def test_a_shovel_uses_the_uri_that_works(here, there, name):
+def test_shovel_falls_back_to_the_reachable_uri(here, there, name):
     closed = there.uri(port=free_port())
     with Shovel(here, name, target=closed, src_queue=name, dest_queue=name) as shovel:
         shovel.wait_until(state="terminated", reason="cannot connect: connection refused")
@@ -260,7 +260,7 @@ GUEST = "certfile={0}/guest.pem&keyfile={0}/guest.key"
     ("nobody:wrong@127.0.0.1", TRUSTING + GUEST + "&auth_mechanism=external&server_name_indication=localhost"),
     ("127.0.0.1", GUEST + "&verify=verify_none"),
 ])
-def test_tls_with_a_client_certificate(here, secure, name, authority, query):
+def test_shovel_connects_over_tls_with_a_client_certificate(here, secure, name, authority, query):
     server, port, files = secure
     uri = f"amqps://{authority}:{port}?{query.format(files)}"
     sent = [os.urandom(500_000), b"small"]
@@ -270,7 +270,7 @@ def test_tls_with_a_client_certificate(here, secure, name, authority, query):
         assert bodies(server, name, 2) == sent
 
 
-def test_tls_with_amqp10(here, secure, name):
+def test_amqp10_shovel_connects_over_tls(here, secure, name):
     server, port, files = secure
     uri = f"amqps://127.0.0.1:{port}?sasl=external&" + (TRUSTING + GUEST).format(files)
     with Shovel(here, name, target=uri, src_queue=name, dest_protocol="amqp10", dest_address=name) as shovel:

@@ -62,7 +62,7 @@ def test_messages_arrive_with_their_properties(here, there, queue, protocols, di
     wait_for(lambda: source.get(f"queues/%2F/{queue}")["messages"] == 0)
 
 
-def test_a_message_of_amqp10_keeps_its_types_and_gets_what_the_definition_sets(here, there, queue):
+def test_amqp10_message_keeps_its_types_and_gets_the_configured_properties(here, there, queue):
     sent = Message({"k": [1, 2.5]}, id=uuid.uuid4(), subject="old", group_sequence=3, properties={"own": symbol("s")})
     changes = {
         "dest_properties": {"subject": "new"}, "dest_application_properties": {"added": 1},
@@ -86,7 +86,7 @@ def test_a_killed_node_loses_nothing(here, warren_cluster, proxy, name, directio
     source, target = (here, other) if direction == "push" else (other, here)
     sent = numbered(0, 1500, 1000)
     source.declare(name)
-    # The limit holds the shovel up, so that it has unsettled messages when the node is killed.
+    # The length limit stalls the shovel, so that it has unsettled messages when the node is killed.
     target.declare(name, {"x-max-length": 1000, "x-overflow": "reject-publish"})
     source.publish(name, sent)
     link = proxy(other.amqp)
@@ -124,7 +124,7 @@ def test_a_message_that_is_too_large_stays_at_the_source(here, there, queue):
     wait_for(lambda: here.depth(queue) == 1)
 
 
-def test_a_shovel_with_a_count_leaves_the_rest(here, there, queue):
+def test_delete_after_a_count_leaves_the_remaining_messages(here, there, queue):
     there.publish(queue, numbered(0, 50))
     shovel = Shovel(here, queue, there.uri(), src_delete_after=20, src_prefetch_count=8, **ends(queue, queue))
     shovel.wait_until_deleted()
@@ -133,7 +133,7 @@ def test_a_shovel_with_a_count_leaves_the_rest(here, there, queue):
     assert here.depth(queue) == 0
 
 
-def test_a_shovel_from_a_stream_continues_after_a_cut(here, there, proxy, name):
+def test_stream_shovel_continues_after_a_disconnect(here, there, proxy, name):
     sent = numbered(0, 1000, 1000)
     there.declare(name, {"x-queue-type": "stream"})
     here.declare(name)
@@ -157,7 +157,7 @@ def test_a_uri_chooses_the_login_and_the_virtual_host(here, there, name, form):
         assert there.take(name, 1, vhost=name)[0][2] == bytes(5000)
 
 
-def test_a_silent_broker_is_noticed(here, there, proxy, queue):
+def test_idle_timeout_detects_a_silent_broker(here, there, proxy, queue):
     link = proxy(there.amqp)
     with Shovel(here, queue, there.uri(port=link.port) + "?idle_time_out=1000", **ends(queue, queue)) as shovel:
         shovel.wait_until(state="running")
@@ -168,7 +168,7 @@ def test_a_silent_broker_is_noticed(here, there, proxy, queue):
 @pytest.mark.parametrize("login, missing, reason", [
     ("guest:s3cr3t", "", "refused the credentials"), ("guest:guest", "src", "amqp:not-found"),
     ("guest:guest", "dest", "amqp:not-found")])
-def test_failures_are_explained(here, there, queue, login, missing, reason):
+def test_login_and_attach_failures_are_reported_in_the_status(here, there, queue, login, missing, reason):
     options = ends(queue, queue) | ({f"{missing}_address": "/queues/missing"} if missing else {})
     with Shovel(here, queue, target=there.uri(login=login), **options) as shovel:
         status = shovel.wait_until(state="terminated", reason=reason)

@@ -16,16 +16,16 @@ QUEUE = "orders"
 
 
 def leader(cluster):
-    """The queue's leader, once all replicas are online, so that the next kill leaves a majority."""
-    def settled():
+    """Returns the queue's leader once all replicas are online, so that the next kill leaves a majority."""
+    def leader_with_all_online():
         queue = cluster[0].get(f"queues/%2F/{QUEUE}")
         return len(queue.get("online", ())) == len(cluster.nodes) and queue.get("leader")
 
-    return cluster.named(wait_for(settled, 60))
+    return cluster.named(wait_for(leader_with_all_online, 60))
 
 
 def wait_for_more_than(count, broker):
-    """Polls without a pause, because the shovel needs only a moment for its messages."""
+    """Polls without a pause, because the shovel moves its messages very quickly."""
     deadline = time.monotonic() + 60
     with broker.channel() as channel:
         while (depth := channel.queue_declare(QUEUE, passive=True).method.message_count) <= count:
@@ -34,7 +34,7 @@ def wait_for_more_than(count, broker):
 
 
 @pytest.mark.parametrize("side", ["source", pytest.param("target", marks=pytest.mark.long)])
-def test_kills_neither_lose_nor_double_nor_reorder_messages(warren_cluster, side):
+def test_node_kills_do_not_lose_duplicate_or_reorder_messages(warren_cluster, side):
     source, target = warren_cluster(3, name="source"), warren_cluster(3, name="target")
     home, ends = (source, (LOCAL, target.uris())) if side == "source" else (target, (source.uris(), LOCAL))
     for cluster in (source, target):
@@ -42,7 +42,7 @@ def test_kills_neither_lose_nor_double_nor_reorder_messages(warren_cluster, side
     shovel = Shovel(home[0], "moving", *ends, src_queue=QUEUE, dest_queue=QUEUE, src_prefetch_count=200)
     shovel.wait_until(state="running", guarantee="exactly-once")
     for kill in range(KILLS):
-        # Each kill gets a backlog of its own, so that it comes while messages are in flight.
+        # Each kill gets its own backlog, so that it happens while messages are in flight.
         start, stop = MESSAGES * kill // KILLS, MESSAGES * (kill + 1) // KILLS
         shovel.pause()
         source[0].publish(QUEUE, numbered(start, stop, 1024))
@@ -69,7 +69,7 @@ def test_kills_neither_lose_nor_double_nor_reorder_messages(warren_cluster, side
 
 
 @pytest.mark.parametrize("how", ["stopped", "drained"])
-def test_another_node_takes_over_from_one_that_leaves_in_order(warren_cluster, how):
+def test_another_node_takes_over_the_shovel_after_a_graceful_stop_or_drain(warren_cluster, how):
     cluster = warren_cluster(3)
     shovel = Shovel(cluster[0], "moving", src_queue="in", dest_queue=QUEUE)
     runner = cluster.named(shovel.wait_until(state="running")["node"])

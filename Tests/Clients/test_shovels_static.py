@@ -1,4 +1,4 @@
-"""Shovels from the configuration."""
+"""Static shovels, which are defined in the configuration."""
 import os
 import subprocess
 
@@ -28,7 +28,7 @@ ADVANCED = """[{rabbitmq_shovel, [{shovels, [
   {broken, [{source, [{uris, ["amqp://user:s3cret@"]}]}]}]}]}]."""
 
 
-def keys(name, **values):
+def shovel_settings(name, **values):
     values = {"src_uri": "amqp://", "dest_uri": "amqp://", **values}
     return [f"shovel.static.{name}.{key.replace('_', '-')}={value}" for key, value in values.items()]
 
@@ -50,7 +50,7 @@ def restart(node, *settings):
     node.start()
 
 
-def test_rabbitmqs_two_forms_run_and_an_invalid_shovel_is_reported(tmp_path):
+def test_both_rabbitmq_config_formats_run_and_an_invalid_shovel_is_reported(tmp_path):
     (tmp_path / "advanced.config").write_text(ADVANCED)
     cluster = WarrenCluster(tmp_path)
     node = cluster[0]
@@ -67,16 +67,17 @@ def test_rabbitmqs_two_forms_run_and_an_invalid_shovel_is_reported(tmp_path):
         assert "s3cret" not in node.log()
 
 
-def test_a_shovel_follows_the_configuration(warren_cluster):
+def test_static_shovel_follows_configuration_changes(warren_cluster):
     stream = [
-        *keys("copy", src_queue="log", dest_queue="copy"), "shovel.static.copy.src-queue-args.x-queue-type=stream",
+        *shovel_settings("copy", src_queue="log", dest_queue="copy"),
+        "shovel.static.copy.src-queue-args.x-queue-type=stream",
         "shovel.static.copy.src-consumer-args.x-stream-offset=0"]
     node = warren_cluster(1, *stream)[0]
     await_states(node, copy="running")
     node.publish("log", numbered(0, 5))
     assert bodies(node, "copy", 5) == numbered(0, 5)
-    # A mistake keeps the shovel as it was, with its position.
-    idle = keys("idle", src_queue="a", dest_queue="b", paused="true")
+    # An invalid setting leaves the shovel and its position unchanged.
+    idle = shovel_settings("idle", src_queue="a", dest_queue="b", paused="true")
     restart(node, *stream, "shovel.static.copy.prefetch=many", *idle)
     await_states(node, copy="running", idle="paused")
     node.publish("log", numbered(5, 10))
@@ -85,16 +86,17 @@ def test_a_shovel_follows_the_configuration(warren_cluster):
     await_states(node)
 
 
-def test_a_broken_reference_is_not_taken_for_an_empty_routing_key(tmp_path):
-    lines = keys("one", src_queue="a", dest_exchange="b", dest_exchange_key="$(NO_KEY)")
+def test_unset_variable_is_not_treated_as_an_empty_routing_key(tmp_path):
+    lines = shovel_settings("one", src_queue="a", dest_exchange="b", dest_exchange_key="$(NO_KEY)")
     (tmp_path / "warren.conf").write_text("\n".join(lines))
     command = [BINARY, "config", "check", "--config", tmp_path / "warren.conf"]
     done = subprocess.run(command, capture_output=True, text=True, check=True)
     assert "NO_KEY" in done.stderr.partition("shovel.static.one has no effect")[2]
 
 
-def test_the_commands_know_a_static_shovel(warren_cluster):
-    node = warren_cluster(1, *keys("good", src_queue="a", dest_queue="b"), "shovel.statc.bad.src-uri=amqp://")[0]
+def test_commands_show_a_static_shovel_but_refuse_to_change_it(warren_cluster):
+    node = warren_cluster(
+        1, *shovel_settings("good", src_queue="a", dest_queue="b"), "shovel.statc.bad.src-uri=amqp://")[0]
     await_states(node, good="running")
     assert "have the form shovel.static.NAME.KEY" in node.log()
 
@@ -110,8 +112,8 @@ def test_the_commands_know_a_static_shovel(warren_cluster):
 
 
 @pytest.mark.long
-def test_a_cluster_runs_a_shovel_once_until_no_node_has_it(warren_cluster):
-    cluster = warren_cluster(3, *keys("one", src_exchange="amq.fanout", dest_queue="copy"))
+def test_cluster_runs_one_instance_of_a_static_shovel_until_no_node_configures_it(warren_cluster):
+    cluster = warren_cluster(3, *shovel_settings("one", src_exchange="amq.fanout", dest_queue="copy"))
     for node in cluster.nodes:
         await_states(cluster[0], one="running")
         cluster[0].publish("", [node.name.encode()], exchange="amq.fanout")
@@ -123,7 +125,7 @@ def test_a_cluster_runs_a_shovel_once_until_no_node_has_it(warren_cluster):
 
 @pytest.mark.long
 def test_a_paused_shovel_gets_its_position_from_a_backup(warren_cluster, tmp_path):
-    copy = [*keys("copy", src_queue="log", dest_queue="copy"),
+    copy = [*shovel_settings("copy", src_queue="log", dest_queue="copy"),
             "shovel.static.copy.src-queue-args.x-queue-type=stream"]
     paused = [*copy, "shovel.static.copy.paused=true"]
     source, target = warren_cluster(1, *copy)[0], warren_cluster(1, *paused)[0]

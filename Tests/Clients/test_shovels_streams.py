@@ -1,4 +1,4 @@
-"""A shovel from a stream continues where it was, and skips nothing."""
+"""A shovel from a stream resumes at its position, and skips no record."""
 import gzip
 import socket
 import struct
@@ -75,7 +75,7 @@ def test_a_pause_neither_skips_nor_repeats(here, source, name, start):
 @SOURCES
 @pytest.mark.parametrize(("start", "protocol"), [
     ("next", "amqp091"), ("last", "amqp091"), (None, "amqp091"), ("next", "amqp10"), (None, "amqp10")])
-def test_the_start_is_fixed_before_the_first_record(here, source, name, start, protocol):
+def test_start_offset_is_fixed_before_the_first_record(here, source, name, start, protocol):
     broker, uri = source
     if protocol == "amqp10" and uri != LOCAL and not broker.get("overview")["rabbitmq_version"].startswith("4"):
         pytest.skip("AMQP 1.0 needs RabbitMQ 4")
@@ -90,7 +90,7 @@ def test_the_start_is_fixed_before_the_first_record(here, source, name, start, p
 
 
 @pytest.mark.long
-def test_the_start_is_kept_at_a_broker_that_does_not_tell_streams_apart(here, rabbitmq, proxy, name):
+def test_start_offset_is_kept_with_a_broker_that_does_not_identify_streams(here, rabbitmq, proxy, name):
     disguise = proxy(rabbitmq.amqp)
     disguise.rewrite = lambda data: data.replace(b"RabbitMQ", b"OtherMQ!")
     rabbitmq.declare(name, STREAM)
@@ -104,7 +104,7 @@ def test_the_start_is_kept_at_a_broker_that_does_not_tell_streams_apart(here, ra
         assert bodies(here, f"{name}-copy", 4) == numbered(0, 4)
 
 
-def test_a_killed_node_moves_each_record_once(here, name):
+def test_shovel_moves_each_record_once_across_a_node_kill(here, name):
     sent = numbered(0, 6000)
     here.declare(name, STREAM)
     here.publish(name, sent)
@@ -132,7 +132,7 @@ def test_a_new_stream_of_the_same_name_is_read_from_its_first_record(here, sourc
         assert bodies(here, f"{name}-copy", length) == numbered(100, 100 + length)
 
 
-def test_only_another_start_or_a_new_shovel_reads_the_stream_again(here, name):
+def test_stream_is_reread_only_for_a_changed_start_offset_or_a_new_shovel(here, name):
     here.declare(name, STREAM)
     here.publish(name, numbered(0, 10))
     with shovel_from(here, name, start="first"):
@@ -157,7 +157,7 @@ def compressed(*messages):
 
 
 def append(port, name, *chunks):
-    """Publishes each list of entries as a chunk. A stored offset follows each, for which RabbitMQ uses up an offset."""
+    """Publishes each list of entries as a chunk, and then stores an offset, which occupies an offset in RabbitMQ."""
     with stream_client(port, "/") as client:
         wait_for(lambda: client.declare_publisher(0, name) == 1)
         for number, entries in enumerate(chunks, 1):
@@ -193,7 +193,7 @@ def test_a_compressed_sub_batch_of_rabbitmq_stops_the_shovel(here, rabbitmq, nam
 
 
 @pytest.mark.long
-def test_the_last_message_of_an_idle_stream_is_no_gap(here, rabbitmq, name):
+def test_last_message_of_an_idle_stream_is_not_treated_as_a_gap(here, rabbitmq, name):
     rabbitmq.declare(name, STREAM)
     append(rabbitmq.stream, name, [plain(b"old")])
     published = time.time()
@@ -203,7 +203,7 @@ def test_the_last_message_of_an_idle_stream_is_no_gap(here, rabbitmq, name):
 
 
 @pytest.mark.long
-def test_a_gap_needs_the_stream_listener_only_if_the_uri_names_it(here, rabbitmq, name):
+def test_offset_gap_needs_the_stream_listener_only_if_the_uri_has_stream_port(here, rabbitmq, name):
     rabbitmq.declare(name, STREAM)
     sent = numbered(0, 4, 200_000)
     append(rabbitmq.stream, name, *([plain(body)] for body in sent[:2]))
@@ -216,7 +216,7 @@ def test_a_gap_needs_the_stream_listener_only_if_the_uri_names_it(here, rabbitmq
         collect(here, f"{name}-copy", sent[2:])
 
 
-def test_a_stream_listener_gets_no_password_before_it_has_named_its_cluster(here, rabbitmq, name):
+def test_stream_listener_gets_no_password_before_it_identifies_its_cluster(here, rabbitmq, name):
     rabbitmq.declare(name, STREAM)
     append(rabbitmq.stream, name, *([plain(body)] for body in numbered(0, 2, 200_000)))
     sasl_handshake = frame(0x12 | RESPONSE, struct.pack(">IH", 0, 1) + texts(["PLAIN"]))
@@ -231,7 +231,7 @@ def test_a_stream_listener_gets_no_password_before_it_has_named_its_cluster(here
 
 
 @pytest.mark.long
-def test_a_gap_waits_for_a_default_stream_listener_that_has_answered(here, rabbitmq, proxy, name):
+def test_offset_gap_waits_for_a_default_stream_listener_that_answered_before(here, rabbitmq, proxy, name):
     listener = proxy(rabbitmq.stream, port=5552)
     rabbitmq.declare(name, STREAM)
     append(rabbitmq.stream, name, [plain(b"a")], [plain(b"b")])
@@ -260,7 +260,7 @@ def test_a_compressed_sub_batch_stops_the_shovel(here, stream_port, name, protoc
 @SOURCES
 @pytest.mark.parametrize("protocol", ["amqp091", "amqp10"])
 @pytest.mark.parametrize("kind", ["classic", "quorum"])
-def test_an_idle_queue_is_not_taken_for_a_stream(here, source, name, kind, protocol):
+def test_idle_queue_is_not_mistaken_for_a_stream(here, source, name, kind, protocol):
     broker, uri = source
     if protocol == "amqp10" and uri != LOCAL and not broker.get("overview")["rabbitmq_version"].startswith("4"):
         pytest.skip("AMQP 1.0 needs RabbitMQ 4")
@@ -275,7 +275,7 @@ def test_an_idle_queue_is_not_taken_for_a_stream(here, source, name, kind, proto
 
 
 @SOURCES
-def test_offsets_in_the_messages_of_a_queue_mean_nothing(here, source, name):
+def test_stream_offset_headers_in_queue_messages_are_ignored(here, source, name):
     broker, uri = source
     broker.declare(name)
     with shovel_from(here, name, uri) as shovel:

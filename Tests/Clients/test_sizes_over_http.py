@@ -1,9 +1,9 @@
-"""What frames and the metadata bound for a client of AMQP is bounded for a request, too."""
+"""The size limits that frames and the metadata impose on AMQP clients also apply to HTTP requests."""
 
 import pytest
 
 
-def test_properties_that_no_client_could_read_are_refused(api, connect, name):
+def test_properties_that_do_not_fit_a_frame_are_refused(api, connect, name):
     channel = connect(1).channel()
     channel.queue_declare(name, durable=True)
 

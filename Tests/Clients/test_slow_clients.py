@@ -1,4 +1,4 @@
-"""Clients that do not read: what they leave waits in its queue, for whoever reads."""
+"""Messages for a consumer that does not read its socket stay in the queue."""
 import pytest
 from channels import PERSISTENT, confirming, count, wait_for
 
@@ -7,7 +7,7 @@ BODY = bytes(1 << 20)
 
 
 @pytest.mark.parametrize("auto_ack", [False, True])
-def test_what_a_client_does_not_read_waits_in_its_queue(connect, name, auto_ack):
+def test_messages_for_a_consumer_that_does_not_read_stay_in_the_queue(connect, name, auto_ack):
     channel = confirming(connect(1))
     channel.queue_declare(name, durable=True)
     got = []
@@ -15,7 +15,7 @@ def test_what_a_client_does_not_read_waits_in_its_queue(connect, name, auto_ack)
     slow.basic_consume(name, lambda *delivery: got.append(delivery[3][:2]), auto_ack=auto_ack)
     for number in range(MESSAGES):
         channel.basic_publish("", name, b"%02d" % number + BODY, PERSISTENT)
-    # Its node has some for it, and the sockets.
+    # The consumer's node and the socket buffers hold some of the messages.
     wait_for(lambda: count(channel, name) >= MESSAGES // 3, what="what was not read")
     wait_for(lambda: slow.connection.process_data_events(0.05) or len(got) == MESSAGES, what="all messages")
     assert got == [b"%02d" % number for number in range(MESSAGES)]

@@ -1,4 +1,4 @@
-"""The command line and nodes that take their time: slow is not dead."""
+"""The command line distinguishes slow nodes from dead ones."""
 import http.server
 import subprocess
 import threading
@@ -8,8 +8,8 @@ import pytest
 from single import BINARY, free_port
 
 
-class Slow(http.server.BaseHTTPRequestHandler):
-    """Answers when it is told to."""
+class SlowHandler(http.server.BaseHTTPRequestHandler):
+    """Responds only once `answers` is set."""
     answers = threading.Event()
 
     def do_GET(self):
@@ -27,11 +27,11 @@ class Slow(http.server.BaseHTTPRequestHandler):
 
 @pytest.fixture
 def slow():
-    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Slow)
-    Slow.answers.clear()
+    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), SlowHandler)
+    SlowHandler.answers.clear()
     threading.Thread(target=server.serve_forever, daemon=True).start()
     yield f"http://127.0.0.1:{server.server_port}"
-    Slow.answers.set()
+    SlowHandler.answers.set()
     server.shutdown()
     server.server_close()
 
@@ -40,16 +40,16 @@ def warren(*arguments):
     return subprocess.run([BINARY, *arguments], capture_output=True, text=True, timeout=60, check=False)
 
 
-def test_a_node_that_takes_its_time_is_waited_for(slow):
+def test_command_waits_for_a_slow_node(slow):
     command = subprocess.Popen([BINARY, "queue", "list", "--format", "json", "--node", slow], stdout=subprocess.PIPE)
-    # It gave up after a second in all once; nothing else tells that it does not now.
+    # Only waiting can show that the command does not give up after a second.
     time.sleep(3)
     assert command.poll() is None
-    Slow.answers.set()
+    SlowHandler.answers.set()
     assert command.communicate(timeout=20)[0] == b"[]\n" and command.returncode == 0
 
 
-def test_the_reason_tells_slow_from_gone(slow):
+def test_error_distinguishes_a_slow_node_from_an_unreachable_one(slow):
     gone = f"http://127.0.0.1:{free_port()}"
     done = warren("queue", "list", "--request-timeout", "0.5", "--node", f"{gone},{slow}")
     assert (done.returncode, done.stderr) == (69, (
@@ -58,9 +58,9 @@ def test_the_reason_tells_slow_from_gone(slow):
     assert warren("queue", "list", "--request-timeout", "0", "--node", slow).returncode == 64
 
 
-def test_nobody_else_is_drained(slow):
-    """What one node may have done is asked of no other."""
-    other = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Slow)
+def test_timed_out_drain_is_not_retried_on_another_node(slow):
+    """The first node may have executed the request, so the command must not send it to a second one."""
+    other = http.server.ThreadingHTTPServer(("127.0.0.1", 0), SlowHandler)
     done = warren("drain", "--request-timeout", "0.5", "--node", f"{slow},http://127.0.0.1:{other.server_port}")
     other.server_close()
     assert done.returncode == 69 and done.stderr.count("accepted and has not answered") == 1

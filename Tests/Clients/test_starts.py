@@ -1,4 +1,4 @@
-"""What a node meets while it starts."""
+"""Unusual conditions during a node's start."""
 import contextlib
 import os
 import signal
@@ -9,13 +9,13 @@ from peers import WarrenCluster
 from single import Node, free_port
 
 
-class Signalled(Node):
-    """Gets a SIGHUP in the middle of its start: while it waits for its definitions."""
+class NodeWithSIGHUP(Node):
+    """Gets a SIGHUP during its start, while it waits for its definitions."""
     definitions = None
 
     def connect(self):
         if self.definitions:
-            # Opens when the node reads.
+            # Opening the FIFO blocks until the node opens it for reading.
             with open(self.definitions, "w", encoding="utf-8") as definitions:
                 self.process.send_signal(signal.SIGHUP)
                 definitions.write('{"vhosts": [{"name": "/"}]}')
@@ -23,16 +23,16 @@ class Signalled(Node):
         return super().connect()
 
 
-def test_certificates_may_be_renewed_while_a_node_starts(tmp_path):
-    Signalled.definitions = tmp_path / "definitions.json"
-    os.mkfifo(Signalled.definitions)
-    node = Signalled(tmp_path, f"load_definitions={Signalled.definitions}")
+def test_sighup_during_the_start_does_not_stop_the_node(tmp_path):
+    NodeWithSIGHUP.definitions = tmp_path / "definitions.json"
+    os.mkfifo(NodeWithSIGHUP.definitions)
+    node = NodeWithSIGHUP(tmp_path, f"load_definitions={NodeWithSIGHUP.definitions}")
     node.stop()
 
 
 @contextlib.contextmanager
-def uncounted(directory):
-    """A file system that says 0 for all its blocks."""
+def zero_size_file_system(directory):
+    """Mounts a file system that reports 0 for all its block counts."""
     directory.mkdir()
     if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=0", "none", directory], check=False).returncode:
         pytest.skip("only root mounts file systems")
@@ -42,8 +42,8 @@ def uncounted(directory):
         subprocess.run(["umount", "--lazy", directory], check=True)
 
 
-def test_a_disk_that_does_not_count_its_blocks_is_not_full(tmp_path):
-    with uncounted(tmp_path / "data"):
+def test_file_system_that_reports_zero_blocks_raises_no_disk_alarm(tmp_path):
+    with zero_size_file_system(tmp_path / "data"):
         node = Node(tmp_path)
         try:
             assert node.get("health/checks/alarms")[0] == 200
@@ -52,7 +52,7 @@ def test_a_disk_that_does_not_count_its_blocks_is_not_full(tmp_path):
             node.stop()
 
 
-def test_a_libcrypto_without_sha256_ends_the_start(tmp_path):
+def test_libcrypto_without_sha256_stops_the_start(tmp_path):
     settings = tmp_path / "openssl.cnf"
     settings.write_text("openssl_conf = start\n[start]\nproviders = all\n[all]\nnull = null\n[null]\nactivate = 1\n")
     done = subprocess.run([os.environ["WARREN_BINARY"], "server"], cwd=tmp_path, capture_output=True, text=True,
@@ -60,7 +60,7 @@ def test_a_libcrypto_without_sha256_ends_the_start(tmp_path):
     assert done.returncode == 1 and "libcrypto cannot compute SHA-256" in done.stderr
 
 
-def test_a_lone_node_with_data_starts_despite_a_list_that_begins_at_0(tmp_path, monkeypatch):
+def test_single_node_with_data_starts_despite_a_node_list_numbered_from_0(tmp_path, monkeypatch):
     monkeypatch.setenv("WARREN_RABBITMQ_DIR", str(tmp_path))
     with WarrenCluster(tmp_path, 1, "cluster.allow_unencrypted=true") as cluster:
         node = cluster[0]

@@ -52,10 +52,10 @@ def libraries(tmp_path_factory, pkg_config):
     if run(pkg_config, "--atleast-version=10.43", "libpcre2-8").returncode != 0:
         if platform.freedesktop_os_release()["ID"] != "debian" and "DEBIAN_MIRROR" not in os.environ:
             pytest.skip("a newer PCRE2 needs a Debian mirror")
-    place = tmp_path_factory.mktemp("static")
+    directory = tmp_path_factory.mktemp("static")
     # An unoptimized build is several times faster.
-    output(SCRIPT, place, DEB_BUILD_OPTIONS="noopt")
-    return place
+    output(SCRIPT, directory, DEB_BUILD_OPTIONS="noopt")
+    return directory
 
 
 @pytest.fixture(scope="module")
@@ -74,12 +74,12 @@ def matcher(libraries, pkg_config):
     (r"^q\d{,3}$", "q12", "match"),
     (r"^q\d{,3}$", "q1234", "no match")])
 @pytest.mark.long
-def test_patterns_mean_what_they_mean_in_rabbitmq(matcher, pattern, name, expected):
+def test_patterns_match_as_in_rabbitmq(matcher, pattern, name, expected):
     assert output(matcher, pattern, name).splitlines()[-1] == expected
 
 
 @pytest.mark.long
-def test_the_record_names_the_versions_that_are_linked(libraries, matcher):
+def test_built_using_file_lists_the_linked_versions(libraries, matcher):
     entries = (libraries / "built-using").read_text().strip().split(", ")
     versions = dict(re.fullmatch(r"(\S+) \(= (\S+)\)", entry).groups() for entry in entries)
     assert {re.sub(r"^gcc-\d+$", "gcc", name) for name in versions} == {"gcc", "lz4", "openssl", "pcre2"}

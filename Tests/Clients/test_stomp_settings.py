@@ -31,7 +31,7 @@ def serve(node):
         yield start
 
 
-def test_nothing_listens_unless_it_is_configured(node):
+def test_stomp_listeners_are_closed_by_default(node):
     listeners = {each["protocol"] for each in node().get("overview")[1]["listeners"]}
     assert "amqp" in listeners and not [name for name in listeners if "stomp" in name or "web" in name]
 
@@ -75,7 +75,7 @@ def test_websocket_frames_can_be_binary(serve):
 
 
 @pytest.mark.parametrize("is_on, answer", [("true", "CONNECTED"), ("false", "ERROR")])
-def test_a_login_by_the_http_authorization_header(serve, is_on, answer):
+def test_login_by_authorization_header_needs_use_http_auth(serve, is_on, answer):
     header = "Authorization: Basic " + base64.b64encode(b"alice:secret").decode()
     client = serve(f"web_stomp.use_http_auth={is_on}", "stomp.default_pass=wrong").web_stomp(header=[header])
     assert client.try_login(login=None, passcode=None, host="shop").command == answer

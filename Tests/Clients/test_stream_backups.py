@@ -1,4 +1,4 @@
-"""Backups of streams and histories: their sequences, their offsets, and the messages that they have lost."""
+"""Backups of streams and queue histories: publisher sequences, offsets, and lost messages."""
 import concurrent.futures
 import itertools
 import random
@@ -22,7 +22,7 @@ def warren(node, *arguments, status=0):
     return done
 
 
-def test_the_sequences_of_a_backup_match_its_messages(warren_cluster, tmp_path):
+def test_publisher_sequences_in_a_backup_match_its_messages(warren_cluster, tmp_path):
     port = free_port()
     source, target = warren_cluster(1, f"stream.listeners.tcp.1=127.0.0.1:{port}")[0], warren_cluster()[0]
     source.declare("log", STREAM)
@@ -52,7 +52,7 @@ def test_the_sequences_of_a_backup_match_its_messages(warren_cluster, tmp_path):
         target.delete("queues/%2F/log")
 
 
-def test_a_history_is_restored_with_its_offsets_and_times(warren_cluster, tmp_path):
+def test_queue_history_is_restored_with_its_offsets_and_timestamps(warren_cluster, tmp_path):
     source, target, file = warren_cluster()[0], warren_cluster()[0], tmp_path / "backup"
     source.put("policies/%2F/history", {"pattern": "^jobs$", "definition": {"history-max-age": "1h"}})
     source.declare("jobs")
@@ -78,7 +78,7 @@ def test_a_history_is_restored_with_its_offsets_and_times(warren_cluster, tmp_pa
     assert (source.get(path), source.depth("jobs")) == (history, 1)
 
 
-def without_notes(file):
+def strip_backup_notes(file):
     """Cuts the last section of a backup down to the count of messages, which is all that release 0.2.0 writes there."""
     data, start = file.read_bytes(), 12
     while data[start] != 4:
@@ -114,7 +114,7 @@ def test_a_restored_shovel_continues_at_its_position(warren_cluster, tmp_path, p
     warren(target, "shovel", "delete", "copy")
     for queue in target.get("queues"):
         target.delete(f"queues/%2F/{queue['name']}")
-    without_notes(file)
+    strip_backup_notes(file)
     assert "shovel 'copy' in vhost '/' has no position in the backup" in warren(target, "restore", file).stderr
 
 
@@ -160,9 +160,9 @@ def test_the_only_replica_repairs_its_files_from_its_log(warren_cluster, tmp_pat
 
 
 @pytest.mark.long
-def test_a_backup_names_lost_messages_and_saves_the_rest(warren_cluster, tmp_path):
+def test_backup_reports_lost_messages_and_saves_the_rest(warren_cluster, tmp_path):
     source, target, file = warren_cluster()[0], warren_cluster()[0], tmp_path / "backup"
-    # The damaged messages are lost only once the log has released them, which takes this many more.
+    # The damaged messages are lost only after the log has released them, which needs this many messages.
     bodies = [random.Random(number).randbytes(250_000) for number in range(160)]
     source.declare("log", STREAM)
     for body in bodies:
@@ -172,7 +172,7 @@ def test_a_backup_names_lost_messages_and_saves_the_rest(warren_cluster, tmp_pat
     wait_for(lambda: source.get("queues/%2F/log").get("disk_bytes", 0) > sum(map(len, bodies)))
     earlier = tmp_path / "earlier"
     warren(source, "backup", earlier)
-    whole = earlier.read_bytes()
+    original = earlier.read_bytes()
     # The node keeps the newest chunks in memory only while it has readers, so the backup reads the file.
     segment, = (source.directory / "data").glob("stream-*-1-0.seg")
     with segment.open("r+b") as damaged:
@@ -183,7 +183,7 @@ def test_a_backup_names_lost_messages_and_saves_the_rest(warren_cluster, tmp_pat
     first, last = (int(word) for word in errors.partition("lacks offsets")[2].split()[:3:2])
     assert 0 < first <= last < 159 and "of queue 'log' in vhost '/'" in errors
     assert "earlier.incomplete" in warren(source, "backup", earlier, status=1).stderr
-    assert earlier.read_bytes() == whole and (tmp_path / "earlier.incomplete").stat().st_size == file.stat().st_size
+    assert earlier.read_bytes() == original and (tmp_path / "earlier.incomplete").stat().st_size == file.stat().st_size
     wait_for(lambda: source.get("queues/%2F/log").get("missing_messages"))
     assert "messages missing on 1 of 1 replicas" in warren(source, "stream", "list").stdout
     wait_for(lambda: f"no replica has offsets {first} to {last} of the stream 'log' in vhost '/'" in source.log())

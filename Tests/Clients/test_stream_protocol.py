@@ -34,7 +34,7 @@ def client(log_in, name, management):
     management().delete(f"queues/%2F/{name}")
 
 
-def store(client, *messages, publisher=0):
+def publish_chunk(client, *messages, publisher=0):
     """Publishes the messages as one chunk."""
     client.publish(publisher, [(number, entry(message)) for number, message in enumerate(messages)])
     assert client.confirms(len(messages)) == list(range(len(messages)))
@@ -55,7 +55,7 @@ def has_sent(client, key, name):
     return any(each == key for each, _ in client.skipped)
 
 
-def test_creating_and_deleting_answer_with_rabbitmqs_codes(client, log_in, name, management):
+def test_create_and_delete_return_the_same_codes_as_rabbitmq(client, log_in, name, management):
     other = log_in(2)
     assert [other.create(name), other.create(name, {"max-age": "1h"}), other.create("amq.x")] == [5, 17, 17]
     assert other.create(name + "x", {"max-length-bytes": "many"}) == 17
@@ -71,7 +71,7 @@ def test_creating_and_deleting_answer_with_rabbitmqs_codes(client, log_in, name,
     assert client.expect(wire.PUBLISH_ERROR)[1] == struct.pack(">BIQH", 0, 1, 7, 18)
 
 
-def test_every_node_names_itself_as_the_leader(client, log_in, name):
+def test_every_node_reports_itself_as_the_leader(client, log_in, name):
     for node in (1, 2, 3):
         other = log_in(node)
         other.send(wire.METADATA, bytes(4) + texts([name, "missing"]))
@@ -80,15 +80,15 @@ def test_every_node_names_itself_as_the_leader(client, log_in, name):
             + text(name) + struct.pack(">HHIH", 1, 0, 1, 0) + text("missing") + struct.pack(">HHI", 2, 0xFFFF, 0))
 
 
-def test_a_subscription_starts_where_it_asks_to(client, log_in, name):
-    store(client, b"a", b"b")
-    store(client, b"c", b"d")
+def test_subscription_starts_at_the_requested_offset(client, log_in, name):
+    publish_chunk(client, b"a", b"b")
+    publish_chunk(client, b"c", b"d")
     starts = {wire.FIRST: 0, wire.LAST: 2, wire.NEXT: 4, at(1): 1, at(99): 4, struct.pack(">Hq", 5, -1): 0}
     readers = {start: log_in(2) for start in starts}
     for start, reader in readers.items():
         assert reader.request(wire.RESOLVE_OFFSET, text(name) + start + table({})) == (1, at(starts[start]))
         assert (reader.subscribe(1, name, start), reader.subscribe(1, name, start)) == (1, 3)
-    store(client, b"e")
+    publish_chunk(client, b"e")
     for start, offset in starts.items():
         assert read(readers[start], 5 - offset) == list(enumerate([b"a", b"b", b"c", b"d", b"e"]))[offset:]
     assert text("committed_offset") + struct.pack(">q", 4) in client.request(wire.STREAM_STATS, text(name))[1]
@@ -97,7 +97,7 @@ def test_a_subscription_starts_where_it_asks_to(client, log_in, name):
 def test_each_credit_allows_one_chunk(client, name):
     messages = [bytes([number]) * 300_000 for number in range(3)]
     for message in messages:
-        store(client, message)
+        publish_chunk(client, message)
     assert client.subscribe(5, name, credit=0) == 1
     for message in messages:
         assert not has_sent(client, wire.DELIVER, name)
@@ -116,8 +116,8 @@ def test_duplicates_are_confirmed_and_not_stored(client, log_in, name):
     assert client.confirms(len(ids)) == ids
     other = log_in(3)
     assert other.declare_publisher(1, name, "ref") == 1
-    store(other, b"again", publisher=1)
-    store(client, b"end")
+    publish_chunk(other, b"again", publisher=1)
+    publish_chunk(client, b"end")
     other.subscribe(0, name)
     assert read(other, 5) == list(enumerate([b"0", b"1", b"4", b"5", b"end"]))
 
@@ -164,7 +164,7 @@ def test_amqp_messages_are_converted_and_filtered(client, connect, name):
     assert (offset, message.body, message.properties.message_id) == (1, b"green", b"id")
 
 
-def update(client):
+def next_consumer_update(client):
     """Returns whether the next ConsumerUpdate activates the consumer, and the function that answers it."""
     content = client.expect(wire.CONSUMER_UPDATE)[1]
     return bool(content[5]), lambda start=b"\0\0": client.send(
@@ -172,16 +172,16 @@ def update(client):
 
 
 def test_the_next_single_active_consumer_takes_over(client, log_in, name):
-    store(client, b"a", b"b")
+    publish_chunk(client, b"a", b"b")
     first, second, group = log_in(2), log_in(3), {"single-active-consumer": "true", "name": "group"}
     assert first.subscribe(0, name, properties={"single-active-consumer": "true"}) == 17
     assert [each.subscribe(0, name, properties=group) for each in (first, second)] == [1, 1]
-    is_active, answer = update(first)
+    is_active, answer = next_consumer_update(first)
     assert is_active and not has_sent(first, wire.DELIVER, name)
     answer()
     assert read(first, 2) == [(0, b"a"), (1, b"b")] and not has_sent(second, wire.CONSUMER_UPDATE, name)
     first.stream.close()
-    is_active, answer = update(second)
+    is_active, answer = next_consumer_update(second)
     answer(at(1))
     assert is_active and read(second, 1) == [(1, b"b")]
 
@@ -194,12 +194,12 @@ def test_a_super_stream_spreads_its_partitions_over_the_consumers(log_in, name):
     assert [second.request(wire.ROUTE, text(key) + text(name))[1] for key in "yz"] == [texts(partitions[1:]), texts([])]
     group = {"single-active-consumer": "true", "name": "group", "super-stream": name}
     first.subscribe(0, partitions[1], properties=group)
-    update(first)[1]()
+    next_consumer_update(first)[1]()
     second.subscribe(0, partitions[1], properties=group)
-    is_active, answer = update(first)
+    is_active, answer = next_consumer_update(first)
     assert not is_active and not has_sent(second, wire.CONSUMER_UPDATE, partitions[1])
     answer()
-    assert update(second)[0]
+    assert next_consumer_update(second)[0]
     assert [second.request(wire.DELETE_SUPER_STREAM, text(name))[0] for _ in range(2)] == [1, 2]
     assert second.subscribe(1, partitions[0]) == 2
 
@@ -214,10 +214,10 @@ def test_a_bad_frame_closes_only_its_connection(client, log_in, data, code):
     assert struct.unpack_from(">H", other.expect(wire.CLOSE)[1], 4) == (code,)
     with pytest.raises(EOFError):
         other.read()
-    store(client, b"x")
+    publish_chunk(client, b"x")
 
 
-def test_nothing_is_served_before_the_login(client, name):
+def test_commands_before_the_login_close_the_connection(client, name):
     with socket.create_connection(("127.0.0.1", 5552 + OFFSET), timeout=30) as stream:
         stranger = StreamWire(stream)
         stranger.request(wire.PEER_PROPERTIES, table({}))

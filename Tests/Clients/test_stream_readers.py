@@ -1,4 +1,4 @@
-"""What readers of streams cost a node, and how far a stream without a leader delays the others."""
+"""The memory and I/O that stream readers cost a node, and how a leaderless stream affects other streams."""
 import contextlib
 import os
 import pathlib
@@ -41,7 +41,7 @@ def start(warren_cluster):
         yield start_cluster
 
 
-def figure(node, file, name):
+def proc_value(node, file, name):
     return int(re.search(rf"{name}:\s*(\d+)", pathlib.Path(f"/proc/{node.process.pid}/{file}").read_text())[1])
 
 
@@ -105,7 +105,7 @@ def test_amqp_consumers_that_do_not_acknowledge_stay_within_the_memory_limit(sta
             return len(offsets) >= count
 
         wait_for(lambda: arrived(800))
-        # Most of them have lost their chunk by now, and continue in the middle of it.
+        # Most consumers' chunks have been evicted by now, so they continue in the middle of a chunk.
         channel.basic_ack(0, multiple=True)
         wait_for(lambda: arrived(1_600))
     assert sorted(offsets) == [first + step for first in range(0, 200_000, 250) for step in (0, 1)]
@@ -117,13 +117,13 @@ def test_idle_subscriptions_do_not_make_a_replay_read_more(start):
     fill(log_in(), "idle", 100, 1_000, per_chunk=10)
     fill(log_in(), "events", 40_000, 1_000, per_chunk=40)
     subscribe_many(log_in, "idle", 2_000, 100, credit=0)
-    before = figure(cluster[0], "io", "rchar")
+    before = proc_value(cluster[0], "io", "rchar")
     replay(log_in(), "events", 40_000)
-    assert figure(cluster[0], "io", "rchar") - before < 2 * 40_000 * 1_000
+    assert proc_value(cluster[0], "io", "rchar") - before < 2 * 40_000 * 1_000
 
 
 @pytest.mark.long
-def test_an_alarm_that_unread_sockets_cause_ends_by_itself(start):
+def test_memory_alarm_caused_by_unread_sockets_clears_by_itself(start):
     cluster, log_in = start()
     fill(log_in(), "large", 440, 900_000)
     clients = [log_in() for _ in range(400)]
@@ -134,8 +134,8 @@ def test_an_alarm_that_unread_sockets_cause_ends_by_itself(start):
     wait_for(lambda: "memory alarm cleared" in cluster[0].log(), 60)
 
 
-def tampering(files, fault):
-    """The arguments that make a traced process meet a fault on some files."""
+def inject_fault_command(files, fault):
+    """Returns the strace command that injects `fault` into system calls on `files`."""
     paths = [word for file in files for word in ("-P", str(file), "-P", file.name)]
     return ["strace", "-f", "-qq", "-o", os.devnull, *paths, "-e", f"inject={fault}"]
 
@@ -145,12 +145,12 @@ def segments(node):
 
 
 @pytest.mark.long
-def test_a_reader_gets_its_chunks_although_every_read_of_the_files_is_late(start):
+def test_reader_gets_its_chunks_although_every_file_read_is_slow(start):
     cluster, log_in = start()
     node, client = cluster[0], log_in()
     fill(client, "slow", 10, 500_000)
     wait_for(lambda: node.get("queues/%2F/slow").get("disk_bytes", 0) > 5_000_000)
-    delay = tampering(segments(node), "pread64:delay_enter=2500000")
+    delay = inject_fault_command(segments(node), "pread64:delay_enter=2500000")
     with subprocess.Popen([*delay, "-p", str(node.process.pid)]) as tracer:
         try:
             tasks = pathlib.Path(f"/proc/{node.process.pid}/task")
@@ -161,15 +161,15 @@ def test_a_reader_gets_its_chunks_although_every_read_of_the_files_is_late(start
 
 
 @pytest.mark.long
-def test_messages_are_not_given_up_while_a_replica_has_not_opened_its_files(start):
+def test_give_up_is_refused_while_a_replica_has_not_opened_its_files(start):
     cluster, log_in = start(2)
     damaged, intact = cluster[0], cluster[1]
-    # Damaged messages are lost only once the log has released them, which takes this many.
+    # Damaged messages are lost only after the log has released them, which needs this many messages.
     fill(log_in(), "log", 80, 500_000)
     wait_for(lambda: written_end(segments(intact)) >= 80)
     intact.kill()
     command = intact.command
-    intact.command = [*tampering(segments(intact), "openat:error=EMFILE"), "-D", *command]
+    intact.command = [*inject_fault_command(segments(intact), "openat:error=EMFILE"), "-D", *command]
     intact.start()
     with segments(damaged)[0].open("r+b") as file:
         file.seek(100_000)
@@ -218,7 +218,7 @@ def test_a_stream_without_a_leader_delays_only_its_own_requests(start):
     assert client.confirms(1) == [1] and client.chunk().entries == [b"first"]
     assert client.skipped == []
 
-    # So many unconfirmed messages stop a connection from being read.
+    # With this many unconfirmed messages, the node stops reading the connection.
     def flood():
         for number in range(40):
             flooder.publish(1, [(number, entry(os.urandom(500_000)))])
@@ -240,7 +240,7 @@ def test_a_stream_without_a_leader_delays_only_its_own_requests(start):
     assert metadata_code(client, "lost") == 1
 
 
-def test_frames_that_are_sent_together_keep_their_order_within_a_stream(start):
+def test_pipelined_frames_keep_their_order_within_a_stream(start):
     _, log_in = start()
     client = log_in()
 
@@ -262,7 +262,7 @@ def test_frames_that_are_sent_together_keep_their_order_within_a_stream(start):
     for offset in range(600):
         assert client.expect(wire.QUERY_OFFSET | wire.RESPONSE)[1][4:] == struct.pack(">HQ", 1, offset)
 
-    # Neither a Close nor the end of the socket overtakes a StoreOffset that waits for its turn.
+    # Neither a Close nor the end of the socket overtakes a queued StoreOffset.
     for offset, ending in (1_000, request(wire.CLOSE, b"\0\1" + text("done"))), (2_000, b""):
         leaving = log_in()
         leaving.stream.sendall(query + store_offset(offset) + ending)

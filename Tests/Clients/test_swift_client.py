@@ -12,7 +12,7 @@ OWN_OFFSET = OFFSET + 60
 
 @pytest.fixture
 def cluster(tmp_path):
-    """Runs scripts of Cluster/ on three nodes that nobody else uses."""
+    """Runs the scripts in Cluster/ against three nodes that only this test uses."""
     own = {"WARREN_BINARY": BINARY, "WARREN_CLUSTER_DIR": str(tmp_path), "WARREN_PORT_OFFSET": str(OWN_OFFSET)}
 
     def run(script, *arguments):
@@ -26,8 +26,8 @@ def cluster(tmp_path):
 
 
 @pytest.mark.parametrize("scheme", ["amqp", "amqps"])
-def test_orders_pass_through_a_killed_node(cluster, tmp_path, scheme):
-    # More lines than the pipe and its reader hold: the consumer cannot finish before the node is dead.
+def test_example_delivers_all_orders_although_its_node_is_killed(cluster, tmp_path, scheme):
+    # The output exceeds the pipe's and its reader's buffers, so the consumer cannot finish before the node is killed.
     count = 1_500
     first = (5661 if scheme == "amqps" else 5672) + OWN_OFFSET
     urls = ",".join(f"{scheme}://localhost:{first + node}" for node in range(3))
@@ -61,5 +61,5 @@ def test_certificates_are_verified(node, tmp_path):
     assert last_line("127.0.0.1", tmp_path / "ca.pem") == "done"
     assert last_line("127.0.0.1").startswith("failed: TLS failed")
     assert last_line("127.0.0.1", tmp_path / "other/ca.pem").startswith("failed: TLS failed")
-    # The right authority, but the certificate is not made for this address.
+    # The CA is right, but the certificate is not valid for this address.
     assert last_line("127.0.0.2", tmp_path / "ca.pem").startswith("failed: TLS failed")

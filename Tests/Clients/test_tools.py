@@ -1,4 +1,4 @@
-"""What tools made for RabbitMQ ask of its management API: monitoring, `rabbitmqadmin`, autoscalers."""
+"""What tools for RabbitMQ need from the management API: monitoring, `rabbitmqadmin` and autoscalers."""
 import json
 import subprocess
 import time
@@ -13,12 +13,12 @@ from single import BINARY, free_port
 
 
 def ask(api, user, method, path, body=b""):
-    """Status and reason of what another user than guest gets."""
+    """Sends a request as `user`, and returns the status and the reason of a refusal."""
     status, answer = http_request(method, api.address + path, body, f"{user}:secret")
     return status, "" if status < 300 else json.loads(answer)["reason"]
 
 
-def test_a_plus_is_a_blank(api, name):
+def test_plus_in_a_query_string_means_a_space(api, name):
     queue = f"{name} a+b"
     path = f"queues/%2F/{urllib.parse.quote(queue)}"
     assert api.put(path, {"durable": True}) == 201
@@ -28,7 +28,7 @@ def test_a_plus_is_a_blank(api, name):
     assert api.delete(path) == 204
 
 
-def test_whoever_reads_on_while_pages_are_full_ends(api, name):
+def test_paging_until_a_short_page_terminates(api, name):
     for number in range(4):
         assert api.put(f"exchanges/%2F/{name}-{number}", {"type": "fanout"}) == 201
     found, page = [], 1
@@ -46,7 +46,7 @@ def test_whoever_reads_on_while_pages_are_full_ends(api, name):
         api.delete(f"exchanges/%2F/{name}-{number}")
 
 
-def test_messages_up_to_twenty_million_bytes(api, name):
+def test_publish_accepts_requests_up_to_twenty_million_bytes(api, name):
     assert api.put(f"queues/%2F/{name}", {"durable": True}) == 201
     message = {"properties": {}, "routing_key": name, "payload_encoding": "string", "payload": "a" * 15_000_000}
     assert api.ask("POST", "exchanges/%2F/amq.default/publish", message) == (200, {"routed": True})
@@ -55,7 +55,7 @@ def test_messages_up_to_twenty_million_bytes(api, name):
     assert api.delete(f"queues/%2F/{name}") == 204
 
 
-def test_older_health_checks(api):
+def test_legacy_health_checks_pass(api):
     nodes = [node["name"] for node in api.get("nodes")]
     for path in ["healthchecks/node"] + [f"healthchecks/node/{node}" for node in nodes]:
         assert api.get(path) == {"status": "ok"}
@@ -64,14 +64,14 @@ def test_older_health_checks(api):
         assert api.get(f"health/checks/protocol-listener/{names}")["status"] == "ok"
 
 
-def test_where_the_api_is(api):
+def test_overview_lists_the_management_context_of_every_node(api):
     overview = api.get("overview")
     assert {context["node"] for context in overview["contexts"]} == {node["name"] for node in api.get("nodes")}
     for context in overview["contexts"]:
         assert (context["description"], context["path"]) == ("RabbitMQ Management", "/") and int(context["port"])
 
 
-# Members without which `rabbitmqadmin` 4 does not take an answer.
+# The fields that `rabbitmqadmin` 4 requires in a response.
 NODE = {
     "name", "uptime", "run_queue", "processors", "os_pid", "fd_total", "proc_total", "mem_limit", "mem_alarm",
     "disk_free_limit", "disk_free_alarm", "rates_mode", "enabled_plugins", "being_drained"}
@@ -83,8 +83,8 @@ CONSUMER = {
     "channel_details"}
 
 
-def test_what_rabbitmqadmin_reads(api, connect, name):
-    # A node that answers late is listed without its own figures.
+def test_responses_have_the_fields_that_rabbitmqadmin_requires(api, connect, name):
+    # A node that answers late is listed without its metrics.
     for node in api.wait(lambda: (nodes := api.get("nodes")) and all(one.get("fd_used") for one in nodes) and nodes):
         assert set(node) >= NODE
         assert 0 < node["proc_used"] < node["proc_total"] and node["sockets_used"] < node["sockets_total"]
@@ -102,7 +102,7 @@ def test_what_rabbitmqadmin_reads(api, connect, name):
         "name": details["connection_name"], "peer_host": "127.0.0.1", "peer_port": details["peer_port"]}
 
 
-def test_a_virtual_host_can_be_protected(api, name):
+def test_protected_virtual_host_cannot_be_deleted(api, name):
     assert api.put(f"vhosts/{name}", {}) == 201
     assert api.ask("POST", f"vhosts/{name}/deletion/protection")[0] == 204
     host = api.get(f"vhosts/{name}")
@@ -118,7 +118,7 @@ def test_a_virtual_host_can_be_protected(api, name):
 @pytest.mark.parametrize("path", [
     "cluster-name", "global-parameters/x", "user-limits/guest/max-connections", "vhost-limits/%2F/max-queues",
     "policies/%2F/x", "operator-policies/%2F/x", "parameters/operator_policy/%2F/x", "users/x", "vhosts/x"])
-def test_who_may_not_is_told_so_whatever_he_sends(api, name, path):
+def test_unauthorized_user_gets_401_regardless_of_the_body(api, name, path):
     assert api.put(f"users/{name}", {"password": "secret", "tags": "management"}) == 201
     for body in (b"{}", b"no json"):
         assert ask(api, name, "PUT", path, body)[0] == 401
@@ -148,8 +148,8 @@ def test_arguments_that_are_too_deep_are_refused(api, connect, name):
         assert refused.value.reply_code == 406 and "nested more than 8 levels deep" in refused.value.reply_text
 
 
-def test_a_node_that_starts_refuses_no_right_password(tmp_path):
-    """It says that it is not ready: a user whom the definitions bring with this start is not there at once."""
+def test_starting_node_never_refuses_a_valid_password(tmp_path):
+    """The node answers 503 until it has imported the users from its definitions."""
     definitions = tmp_path / "definitions.json"
     port = free_port()
     settings = [
@@ -158,31 +158,32 @@ def test_a_node_that_starts_refuses_no_right_password(tmp_path):
         f"cluster_formation.classic_config.nodes.1=warren@127.0.0.1:{free_port()}",
         f"load_definitions={definitions}"]
 
-    def answers(count):
-        """What the last of so many users hears until the node lets him in."""
+    def statuses_until_login(count):
+        """Starts the node with `count` users, and returns the statuses that the last user gets until a login succeeds.
+        """
         users = [{"name": f"user-{number}", "password": "secret", "tags": ["administrator"]} for number in range(count)]
         definitions.write_text(json.dumps({"users": users}))
         with open(tmp_path / "log", "w") as log:
             process = subprocess.Popen(
                 [BINARY, "server"] + [part for setting in settings for part in ("--set", setting)],
                 stdout=log, stderr=log)
-        heard = set()
+        statuses = set()
 
-        def is_in():
+        def is_logged_in():
             try:
-                heard.add(ask(Management(port), users[-1]["name"], "GET", "whoami", None)[0])
+                statuses.add(ask(Management(port), users[-1]["name"], "GET", "whoami", None)[0])
             except urllib.error.URLError:
                 return False
-            return 200 in heard
+            return 200 in statuses
 
         try:
             deadline = time.monotonic() + 20
-            while not is_in():
-                assert time.monotonic() < deadline, heard
-            return heard
+            while not is_logged_in():
+                assert time.monotonic() < deadline, statuses
+            return statuses
         finally:
             process.terminate()
             process.wait()
 
-    assert answers(1) <= {200, 503}
-    assert answers(3000) <= {200, 503}
+    assert statuses_until_login(1) <= {200, 503}
+    assert statuses_until_login(3000) <= {200, 503}

@@ -15,7 +15,8 @@ def restrict(site, user, pattern, exchange="amq.topic"):
 
 
 @pytest.mark.parametrize("key, kind", [("stomp.default_topic_exchange", "direct"), ("mqtt.exchange", "fanout")])
-def test_the_exchange_for_topics_has_topic_permissions_in_every_protocol(own_site, wire_connect, key, kind):
+def test_configured_default_topic_exchange_enforces_topic_permissions_in_every_protocol(
+        own_site, wire_connect, key, kind):
     site = own_site(f"{key}=amq.{kind}")
     node, prefix = site.cluster[0], "/topic" if kind == "direct" else "/exchange/amq.fanout"
     site.add_user("alice")
@@ -54,7 +55,7 @@ def test_a_withdrawn_subscription_is_removed_with_its_messages(site, device):
     for topic in "own/1", "legacy/1", "own/2", "legacy/2", "own/3":
         assert publisher.publish(topic) == 0
     withdraw()
-    # This connection ends before the second message is due, so the next one has to discard it.
+    # This connection ends before the second message is due, so the next connection has to discard that message.
     first = site.connect(1, "d", receive_maximum=1, **options)
     assert first.connack.is_session_present and first.message().topic == "own/1"
     first.disconnect()

@@ -59,7 +59,7 @@ def server(tmp_path):
         result.node.stop()
 
 
-def test_the_directory_decides_and_is_reloaded(server):
+def test_only_certificates_in_the_directory_are_accepted_and_it_is_reloaded(server):
     (server.store / "damaged.pem").write_text(server.bob[0].read_text()[:200])
     server.start("enabled_plugins=rabbitmq_trust_store", "trust_store.refresh_interval=1")
     until(lambda: "damaged.pem in the trust store" in server.node.text())
@@ -77,7 +77,7 @@ def test_the_directory_decides_and_is_reloaded(server):
     assert server.node.text().count("damaged.pem") == 1
 
 
-def test_the_configured_ca_is_trusted_but_a_listed_one_is_not(server):
+def test_configured_ca_is_trusted_but_a_ca_in_the_trust_store_is_not(server):
     shutil.copy(server.other.directory / "ca.pem", server.store)
     server.start(
         "enabled_plugins=rabbitmq_trust_store", "trust_store.refresh_interval=0",
@@ -90,14 +90,14 @@ def test_the_configured_ca_is_trusted_but_a_listed_one_is_not(server):
     until(lambda: server.accepts(server.bob))
 
 
-def test_the_keys_have_no_effect_without_the_plugin(server):
+def test_trust_store_settings_have_no_effect_without_the_plugin(server):
     server.start("trust_store.refresh_interval=soon")
     assert server.accepts(None)
     assert "rabbitmq_trust_store is not in enabled_plugins" in server.node.text()
 
 
 @pytest.mark.parametrize("start, line_end", [(b"", b"\r"), (b"\xef\xbb\xbf", b"\r\n")], ids=["CR", "BOM and CRLF"])
-def test_the_files_of_a_listener_may_come_from_any_editor(server, start, line_end):
+def test_pem_files_may_have_any_line_ending_and_a_bom(server, start, line_end):
     def converted(file, directory=server.directory):
         (directory / file.name).write_bytes(start + file.read_bytes().replace(b"\n", line_end))
         return directory / file.name

@@ -1,4 +1,4 @@
-"""Unique, replaceable and cancellable jobs, and delivery times, on every way by which a message reaches a queue."""
+"""Unique, replaceable and cancellable jobs, and delivery times, on every path by which a message reaches a queue."""
 import contextlib
 import datetime
 import os
@@ -64,7 +64,7 @@ def subscribe(site, channel, **queues):
 
 
 def publish(channel, names, queue="q", **headers):
-    """Publishes each word. Its first letter is the key."""
+    """Publishes each word of `names` as a message, with its first letter as the deduplication key."""
     for name in names.split():
         channel.basic_publish("", queue, name, pika.BasicProperties(headers={KEY: name[0], **x(**headers)}))
 
@@ -73,7 +73,7 @@ def drain(channel, queue="q"):
     return b" ".join(bodies(channel, queue)).decode()
 
 
-def await_numbers(site, **expected):
+def await_statistics(site, **expected):
     site.await_metadata()
 
     def numbers():
@@ -99,7 +99,7 @@ def test_duplicates_are_confirmed_and_counted_until_the_first_delivery(site, cha
     publish(channel, "a1 b1 a2 a3")
     for _ in range(2):
         channel.basic_publish("", "q", "keyless")
-    await_numbers(site, duplicates=2, dropped=0, deduplication_keys=2)
+    await_statistics(site, duplicates=2, dropped=0, deduplication_keys=2)
     await_finding(site, "removed", "discarded 2 duplicates")
     wait_for(lambda: metric(site, "warren_messages_removed_total", reason="duplicates") == before + 2)
     wait_for(lambda: metric(site, "warren_queue_deduplication_keys", "metrics/per-object", vhost=site.vhost) == 2)
@@ -124,13 +124,13 @@ def test_jobs_are_replaced_rescheduled_and_cancelled(site, channel):
         publish(channel, "e1")
     await_finding(site, "keys_full", "refuses")
     publish(channel, "z c", cancel=True)
-    await_numbers(site, replaced=3, cancelled=1, cancellations=2, dropped=0, messages_delayed=1)
+    await_statistics(site, replaced=3, cancelled=1, cancellations=2, dropped=0, messages_delayed=1)
     assert drain(channel) == "a2 b1"
     assert site.cluster[2].delete(f"queues/{site.vhost}/q/messages?key=d")["messages"] == 1
-    await_numbers(site, cancelled=2, messages_delayed=0, deduplication_keys=0)
+    await_statistics(site, cancelled=2, messages_delayed=0, deduplication_keys=0)
 
 
-def test_every_protocol_names_the_same_key(site, channel, senders):
+def test_deduplication_key_is_shared_across_protocols(site, channel, senders):
     subscribe(site, channel, q=REPLACING, unique=UNIQUE, plain={})
     for name, send in senders.items():
         send(name.encode(), {KEY: 42})
@@ -149,14 +149,14 @@ def test_every_protocol_sets_a_delivery_time(site, channel, senders):
         send(name.encode(), {"x-opt-delivery-time": now - HOUR})
     publish(channel, "later", opt_delivery_time=datetime.datetime.now(datetime.UTC) + datetime.timedelta(1))
     assert drain(channel) == " ".join(senders)
-    await_numbers(site, messages_delayed=len(senders) + 1)
+    await_statistics(site, messages_delayed=len(senders) + 1)
     due = time.time() + 0.3
     publish(channel, "soon", opt_delivery_time=int(due * 1000))
     assert wait_for(lambda: drain(channel)) == "soon"
     assert time.time() >= due - 0.05
 
 
-def test_transactions_and_large_bodies_are_checked(channel):
+def test_deduplication_applies_to_transactions_and_large_bodies(channel):
     declare(channel, REPLACING)
     large = "a" * 600_000
     publish(channel, f"a1 {large} b1")
@@ -169,7 +169,7 @@ def test_transactions_and_large_bodies_are_checked(channel):
     assert drain(channel).replace(large, "large") == "large b2 c2"
 
 
-def test_looking_at_a_job_keeps_its_key(site, channel):
+def test_peeking_at_a_job_keeps_its_key(site, channel):
     declare(channel, UNIQUE)
     publish(channel, "a1")
     status, shown = site.cluster[0].ask(
@@ -180,7 +180,7 @@ def test_looking_at_a_job_keeps_its_key(site, channel):
 
 
 @pytest.mark.parametrize("way, stored", [("dead-letters", "a1 a2 b1"), ("move", "a1 a2 b1"), ("shovel", "a1 b1")])
-def test_of_the_ways_from_another_queue_only_a_shovel_is_checked(site, channel, way, stored):
+def test_shovels_are_deduplicated_but_dead_letters_and_moves_are_not(site, channel, way, stored):
     declare(channel, UNIQUE)
     declare(channel, {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "q"}, "source")
     publish(channel, "a1")
@@ -204,7 +204,7 @@ def command(site, *arguments):
 
 
 @pytest.mark.parametrize("way", ["move", "export", "backup"])
-def test_a_copy_has_each_replacement_at_its_place(site, channel, tmp_path, way):
+def test_replaced_jobs_keep_their_position_in_a_move_export_or_backup(site, channel, tmp_path, way):
     """The jobs fill more than one page, and every third is replaced, from the last to the first."""
     for queue in "q", "copy":
         declare(channel, REPLACING, queue)
@@ -241,7 +241,7 @@ def test_a_job_that_is_moved_away_and_back_keeps_its_address_and_key(site, chann
     assert site.cluster[0].get(listing)["messages"] == []
 
 
-def test_a_cancellation_takes_no_key_in_a_queue_that_drops(channel):
+def test_cancel_header_takes_no_key_in_a_queue_that_drops_duplicates(channel):
     declare(channel, UNIQUE)
     publish(channel, "a1", cancel=True)
     publish(channel, "a2")
@@ -249,7 +249,7 @@ def test_a_cancellation_takes_no_key_in_a_queue_that_drops(channel):
     assert drain(channel) == "a1 a2"
 
 
-def test_a_delay_without_effect_is_counted(site, channel, senders):
+def test_ignored_delays_are_counted(site, channel, senders):
     subscribe(site, channel, q={})
     before, seconds = metric(site, "warren_message_delays_ignored_total"), int(time.time()) + 3_600
     for send in senders.values():
@@ -276,7 +276,7 @@ def test_a_policy_applies_to_later_publishes(site, channel):
     assert drain(channel) == "a1 b1"
 
 
-def test_no_declaration_is_refused(site, channel):
+def test_invalid_or_conflicting_deduplication_arguments_do_not_fail_a_declare(site, channel):
     for arguments in ({**UNIQUE, "x-deduplication-action": "newest", "x-cache-size": -1}, REPLACING, {}):
         declare(channel, arguments)
     publish(channel, "a1 a2")
@@ -310,8 +310,8 @@ def test_a_restored_backup_keeps_all_messages_and_their_keys(tmp_path):
 
 
 @pytest.mark.parametrize("size", [1, 3])
-def test_the_keys_of_the_largest_queue_give_way_to_a_memory_alarm(tmp_path, size):
-    """In a cluster, the node with the alarm only follows the queues. Each shard has some of them."""
+def test_memory_alarm_evicts_deduplication_keys_from_the_largest_queue(tmp_path, size):
+    """In a cluster, the node with the alarm is only a follower of the queues. Each shard has some of the queues."""
     small = [f"payments-{number}" for number in range(8)]
     with WarrenCluster(tmp_path, size, "shards=2") as cluster:
         node, alarmed = cluster[0], cluster[-1]
@@ -343,7 +343,7 @@ def test_unrelated_keys_do_not_share_a_group(site):
         declare(channel, {"x-group-by": "header:key", "x-group-max-length": 1})
         for key in range(5000):
             channel.basic_publish("", "q", b"", pika.BasicProperties(headers={"key": key}))
-        # A million groups would refuse about twelve. Two billion refuse two in one run of 60,000.
+        # Hashing into a million groups would refuse about twelve. Two billion groups refuse two in one run of 60,000.
         wait_for(lambda: channel.queue_declare("q", passive=True).method.message_count >= 4999)
 
 

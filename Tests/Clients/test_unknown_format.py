@@ -70,19 +70,19 @@ def get(api, queue, mode):
     return [message["payload"] for message in messages]
 
 
-def test_a_get_skips_it(management, name, fill):
+def test_get_skips_the_unreadable_message(management, name, fill):
     fill()
     assert get(management(1), name, "ack_requeue_false") == ["0", "1", "2"]
     management(1).wait(lambda: backup(name) == [UNKNOWN])
 
 
-def test_a_peek_shows_each_other_message_once(management, name, fill):
+def test_peek_shows_each_readable_message_once(management, name, fill):
     fill({"x-queue-type": "quorum", "x-single-active-consumer": True})
     assert get(management(1), name, "ack_requeue_true") == ["0", "1", "2"]
     assert backup(name)[0] == UNKNOWN
 
 
-def test_a_move_leaves_it_behind(management, name, fill):
+def test_move_leaves_the_unreadable_message_in_the_source(management, name, fill):
     fill()
     status, moved = management(1).ask("POST", f"queues/%2F/{name}/move", {"destination": name + "-2"})
     assert (status, moved["messages"]) == (200, 3)

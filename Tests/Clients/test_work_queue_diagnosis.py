@@ -53,7 +53,7 @@ def queue(api, connect, name):
     api.delete(queue.path)
 
 
-def test_a_pause_is_shown(api, queue):
+def test_paused_queue_is_shown_in_the_api_metrics_and_listing(api, queue):
     queue.fill("a" * 12)
     assert api.put(queue.path + "/pause", {}) < 300
     queue.consume(0)
@@ -90,13 +90,13 @@ def test_the_groups_of_a_backlog_are_described(queue, cause, settings, text):
     queue.await_finding(cause, text)
 
 
-def test_a_group_waits_for_a_retry(queue):
+def test_group_waiting_for_a_retry_is_reported(queue):
     queue.fill("a" * 12, **GROUPED, delayed_retry_type="all", delayed_retry_min=600_000)
     queue.channel.basic_reject(queue.consume(1)[0])
     queue.await_finding("group_retry", "'a' (11 waiting)")
 
 
-def test_every_node_names_a_parked_group(management, queue):
+def test_every_node_reports_a_parked_group(management, queue):
     queue.fill(["acme\x1b" + "x" * 500] * 12, **GROUPED, delivery_limit=0, quorum_initial_group_size=1)
     queue.channel.basic_reject(queue.consume(1)[0])
     queue.await_fields(groups=1, groups_eligible=0, groups_parked=1, messages_blocked=11)
@@ -108,7 +108,7 @@ def test_every_node_names_a_parked_group(management, queue):
     queue.api.wait(lambda: named in warren("queue", "why", queue.name)[1])
 
 
-def test_keys_need_the_read_permission(api, queue, name):
+def test_group_keys_are_shown_only_with_read_permission(api, queue, name):
     queue.fill(["secret"] * 12, **GROUPED)
     assert api.put(f"users/{name}", {"password": "p", "tags": "monitoring"}) < 300
     try:

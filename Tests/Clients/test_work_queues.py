@@ -1,4 +1,4 @@
-"""Message groups and delivery limits: their settings, and every way on which a message reaches a queue."""
+"""Message groups and delivery rate limits: their settings, and every path by which a message reaches a queue."""
 import time
 
 import pika
@@ -34,13 +34,13 @@ def refusal(channel, arguments):
 
 
 def publish(channel, names, queue="q"):
-    """Publishes each word. Its first letter is the tenant."""
+    """Publishes each word of `names` as a message, with its first letter as the tenant."""
     for name in names.split():
         channel.basic_publish("", queue, name, pika.BasicProperties(headers={"tenant": name[0]}))
 
 
-def hold(channel, queue="q"):
-    """Takes all that the queue will deliver without an acknowledgement, and returns the delivery tags by body."""
+def get_all_unacked(channel, queue="q"):
+    """Gets all deliverable messages without acknowledging them, and returns their delivery tags by body."""
     held = {}
     while (got := channel.basic_get(queue))[0]:
         held[got[2].decode()] = got[0].delivery_tag
@@ -48,9 +48,9 @@ def hold(channel, queue="q"):
 
 
 def rounds(channel):
-    """Empties the queue, and returns the messages that could be in progress together, round by round."""
+    """Empties the queue in rounds. Returns, for each round, the messages that could be unacknowledged together."""
     found = []
-    while held := hold(channel):
+    while held := get_all_unacked(channel):
         found.append(" ".join(sorted(held)))
         channel.basic_ack(max(held.values()), multiple=True)
     return found
@@ -75,21 +75,21 @@ def test_invalid_values_are_refused_with_the_reason(site, channel):
         assert status == 400 and f"{key}: expected" in answer["reason"]
 
 
-def test_streams_refuse_the_settings(site, channel):
+def test_streams_refuse_group_and_rate_settings(site, channel):
     assert "streams do not support" in refusal(channel, {"x-queue-type": "stream", **GROUPED})
     status, answer = site.cluster[0].ask(
         "PUT", f"policies/{site.vhost}/p", {"pattern": "q", "apply-to": "streams", "definition": {"delivery-rate": 1}})
     assert status == 400 and "streams do not support" in answer["reason"]
 
 
-def test_a_redeclaration_may_omit_a_setting_but_not_ask_for_another(channel):
+def test_redeclaration_may_omit_a_setting_but_not_change_it(channel):
     for arguments in (GROUPED, {}, {"x-group-by": "Header:tenant"}):
         declare(channel, arguments)
     for arguments in ({"x-group-by": "routing-key"}, {"x-delivery-rate": 1}):
         assert "inequivalent" in refusal(channel, arguments)
 
 
-def test_values_that_an_earlier_release_exported_are_kept_without_effect(site, channel):
+def test_invalid_values_exported_by_an_earlier_release_are_kept_without_effect(site, channel):
     arguments, path = {"x-group-by": "tenant", "x-max-unacknowledged": "1"}, f"definitions/{site.vhost}"
     site.cluster[0].require("POST", path, {
         "queues": [{"name": "q", "durable": True, "arguments": arguments}],
@@ -108,14 +108,14 @@ def test_a_group_keeps_its_order_through_a_requeue(channel):
     publish(channel, "a1 a2 a3 b1 b2")
     for body in ("x", "y"):
         channel.basic_publish("", "q", body)
-    channel.basic_nack(max(hold(channel).values()), multiple=True)
+    channel.basic_nack(max(get_all_unacked(channel).values()), multiple=True)
     assert rounds(channel) == ["a1 b1 x y", "a2 b2", "a3"]
 
 
 def test_a_backlog_does_not_delay_another_tenant(channel):
     declare(channel, {**GROUPED, "x-group-concurrency": -1})
     publish(channel, "a1 a2 a3 a4 b1 b2")
-    assert list(hold(channel)) == ["a1", "b1", "a2", "b2", "a3", "a4"]
+    assert list(get_all_unacked(channel)) == ["a1", "b1", "a2", "b2", "a3", "a4"]
 
 
 def test_a_policy_applies_to_the_next_publish_of_an_open_channel(site, channel):
@@ -128,7 +128,7 @@ def test_a_policy_applies_to_the_next_publish_of_an_open_channel(site, channel):
         assert rounds(channel) == expected
 
 
-def test_each_target_of_a_transaction_has_its_own_key(channel):
+def test_each_target_queue_of_a_transaction_uses_its_own_group_key(channel):
     for queue, arguments in (("q", GROUPED), ("by-key", {"x-group-by": "routing-key"}), ("plain", {})):
         declare(channel, arguments, queue)
         channel.queue_bind(queue, "amq.fanout")
@@ -137,7 +137,7 @@ def test_each_target_of_a_transaction_has_its_own_key(channel):
     for tenant, key in ("a1", "a2", "b1"):
         sender.basic_publish("amq.fanout", key, tenant + key, pika.BasicProperties(headers={"tenant": tenant}))
     sender.tx_commit()
-    held = [sorted(hold(channel, queue)) for queue in ("q", "by-key", "plain")]
+    held = [sorted(get_all_unacked(channel, queue)) for queue in ("q", "by-key", "plain")]
     assert held == [["a1", "b1"], ["a1", "a2"], ["a1", "a2", "b1"]]
 
 
@@ -163,19 +163,19 @@ def test_a_transaction_that_a_full_group_refuses_acknowledges_nothing(channel):
     assert rounds(channel) == ["a1 b1"]
 
 
-def test_the_strictest_limit_holds_over_all_nodes(site, channel):
+def test_strictest_unacknowledged_limit_applies_across_all_nodes(site, channel):
     declare(channel, {"x-max-unacknowledged": 3})
     set_policy(site, {"max-unacknowledged": 4})
     set_policy(site, {"max-unacknowledged": 2}, "operator-policies")
     publish(channel, "a b c d")
-    held = hold(channel)
+    held = get_all_unacked(channel)
     with site.cluster[1].channel(site.vhost) as other:
-        assert (list(held), hold(other)) == (["a", "b"], {})
+        assert (list(held), get_all_unacked(other)) == (["a", "b"], {})
         channel.basic_ack(held["a"])
-        assert list(wait_for(lambda: hold(other))) == ["c"]
+        assert list(wait_for(lambda: get_all_unacked(other))) == ["c"]
 
 
-def test_rates_are_compared_with_their_intervals(site, channel):
+def test_stricter_delivery_rate_wins_when_intervals_differ(site, channel):
     set_policy(site, {"delivery-rate": 20, "delivery-rate-interval": 86_400_000, "delivery-burst": 2})
     declare(channel, {"x-delivery-rate": 10})
     publish(channel, "a b c")
@@ -197,7 +197,7 @@ def test_a_rate_spaces_the_deliveries(site, channel):
     assert time.monotonic() - start >= 0.35
 
 
-def test_a_key_names_the_same_group_in_every_protocol(site, channel, proton_connect):
+def test_group_key_is_shared_across_protocols(site, channel, proton_connect):
     declare(channel, GROUPED)
     channel.queue_bind("q", "amq.topic", "t")
     site.await_metadata()
@@ -237,7 +237,7 @@ def test_messages_from_another_queue_join_their_groups(site, channel, way):
     publish(channel, "a1")
     publish(channel, "a2 a3 b1", "source")
     if way == "dead-letters":
-        channel.basic_nack(max(hold(channel, "source").values()), multiple=True, requeue=False)
+        channel.basic_nack(max(get_all_unacked(channel, "source").values()), multiple=True, requeue=False)
     elif way == "move":
         site.cluster[0].require("POST", f"queues/{site.vhost}/source/move", {"destination": "q"})
     else:
@@ -259,7 +259,7 @@ def test_a_shovel_moves_everything_from_a_limited_source_into_full_groups(site, 
     assert (count(channel, "source"), count(channel, "q")) == (0, 0)
 
 
-def test_a_move_keeps_the_routing_key_by_which_its_target_groups(site, channel):
+def test_move_keeps_the_routing_key_if_the_target_groups_by_it(site, channel):
     declare(channel, {"x-group-by": "routing-key"})
     declare(channel, {}, "source")
     channel.queue_bind("source", "amq.fanout")

@@ -1,4 +1,4 @@
-"""Reduces answers of the management API to comparable members, and compares two brokers' members."""
+"""Reduces responses of the management API to comparable JSON members, and compares those of two brokers."""
 import fnmatch
 import re
 
@@ -10,8 +10,8 @@ VARYING = re.compile(r"""(^|\.)(
     connected_at|idle_since|(recv|send)_(oct|cnt|pend)|\w*_version|\w*cluster_name|product_name|memory|reductions|
     consumer_capacity|consumer_utilisation|garbage_collection|pid|
     channel_max|Node\ Name)($|[.\[])""", re.VERBOSE)
-# Routes that describe the whole broker, or a time. Only the types of their members are compared.
-GENERAL = re.compile(
+# Routes whose responses describe the whole broker or depend on the time. Only their members' types are compared.
+TYPE_ONLY_ROUTES = re.compile(
     r"GET (overview|nodes|cluster-name|version|feature-flags|deprecated|extensions|health/.*listener|.*/status$"
     r"|.*_age=)")
 # The members that identify an item of a list.
@@ -29,7 +29,7 @@ def is_foreign(item):
     return not str(item.get("name") or item.get("user")).startswith("compared")
 
 
-def kind(value):
+def json_type(value):
     return {bool: "boolean", int: "number", float: "number", str: "text", list: "list", dict: "object"}.get(
         type(value), "null")
 
@@ -38,16 +38,16 @@ def members(name, answer, aliases):
     """Maps the path of each member of an answer to its value, or to `<type>` where the value varies."""
     status, body = answer
     found = {"status": status}
-    is_general = GENERAL.match(name)
+    is_type_only = TYPE_ONLY_ROUTES.match(name)
     is_shared = "HOST" not in name and "CONNECTION" not in name
 
-    def plain(text):
+    def with_aliases(text):
         for real, alias in aliases.items():
             text = text.replace(real, alias)
         return text
 
     def visit(place, value):
-        varies = is_general or VARYING.search(re.sub(r"\[.*?\]", "[]", place).replace("vhost", "virtual"))
+        varies = is_type_only or VARYING.search(re.sub(r"\[.*?\]", "[]", place).replace("vhost", "virtual"))
         if isinstance(value, dict) and not place.endswith("cluster_state"):
             found[place] = "<object>"
             for member, inner in value.items():
@@ -66,9 +66,10 @@ def members(name, answer, aliases):
             for number, item in enumerate(items):
                 keys = next((keys for keys in IDENTITIES if all(key in item for key in keys)), ())
                 keys = ("name",) if " -> " in item.get("name", "") else keys
-                visit(f"{place}[{plain(' '.join(item[key] for key in keys)) or number}]", item)
+                visit(f"{place}[{with_aliases(' '.join(item[key] for key in keys)) or number}]", item)
         else:
-            found[place] = f"<{kind(value)}>" if varies else plain(value) if isinstance(value, str) else value
+            found[place] = (
+                f"<{json_type(value)}>" if varies else with_aliases(value) if isinstance(value, str) else value)
 
     if body != "":
         visit("body", body)
@@ -76,7 +77,7 @@ def members(name, answer, aliases):
 
 
 def differences(expected, actual):
-    """Yields the request, the member without its list items' names, and both values. Added members do not count."""
+    """Yields each difference as request, member path without item names, and both values. Ignores added members."""
     for name, wanted in expected.items():
         got = actual[name]
         if wanted["status"] != got["status"]:
@@ -90,7 +91,7 @@ def differences(expected, actual):
 
 
 def read_list(file):
-    """The reviewed differences: for each its heading in the manual, its request pattern and its member pattern."""
+    """Returns the reviewed differences, each as its heading in the manual, a request pattern and a member pattern."""
     entries, heading = [], None
     for line in file.read_text().splitlines():
         if line.startswith("## "):

@@ -1,4 +1,4 @@
-"""Puts a broker into a known state and asks every management route that Warren shares with RabbitMQ."""
+"""Puts a broker into a known state and requests every management route that Warren shares with RabbitMQ."""
 import contextlib
 
 import pika
@@ -57,7 +57,7 @@ class Scenario:
     def connect(self, name):
         self.connections.append(self.broker.connect(
             virtual_host=HOST, credentials=pika.PlainCredentials(USER, "secret"),
-            # The broker repeats these properties, so they must be those of the record on any machine.
+            # The broker echoes these properties, so they must equal the recorded ones on any machine.
             client_properties={"connection_name": name, "platform": "Python 3.11.7"}))
         return self.connections[-1]
 
@@ -108,7 +108,7 @@ class Scenario:
         transaction.queue_declare("empty", passive=True)
 
     def reads(self):
-        """The answers to all GET requests, by a name that is the same for every broker."""
+        """Returns the responses to all GET requests, by a name that is the same for every broker, and the aliases."""
         node = self.http.get("overview")["node"]
         own = wait_for(lambda: self.http.get(path("vhosts", HOST, "connections")), what="the connection")[0]["name"]
         addresses = {name: name for name in """
@@ -165,7 +165,7 @@ class Scenario:
         return answers, {node: "NODE", own: "CONNECTION"}
 
     def changes(self):
-        """The answers to requests that change something, in order."""
+        """Returns the responses to the requests that change something, in order."""
         policy = {"pattern": "^none$", "definition": {"max-length": 1}}
         message = {"routing_key": "new", "payload": "text", "payload_encoding": "string", "properties": {}}
         get = {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}

@@ -1,4 +1,4 @@
-"""Keys, properties and headers are bytes: what a publisher sends is what the reader gets, whatever way it took."""
+"""Routing keys, properties and headers are bytes: the consumer gets what the publisher sent, on every path."""
 import struct
 
 import pytest
@@ -6,7 +6,7 @@ from broker import differs, outcome, path, wait_for
 from raw import BASIC, Client
 from wire import long, method, short
 
-# As a library for C, Go or Ruby sends a UUID.
+# A binary UUID, as client libraries for C, Go or Ruby send it.
 UUID = bytes.fromhex("8f01c328e9000dff0a9f00fe80bfc0c1")
 LATIN = "café".encode("latin-1")
 TEXTS = {"content_type": 15, "content_encoding": 14, "correlation_id": 10, "reply_to": 9, "message_id": 7, "type": 5,
@@ -20,7 +20,7 @@ VALUES = {
 
 
 def fields(table):
-    """Names and values of a table, as bytes."""
+    """Returns the names and values of a field table, as bytes."""
     found = {}
     while table:
         end = 1 + table[0]
@@ -32,8 +32,8 @@ def fields(table):
     return found
 
 
-def contents(header):
-    """The texts of a content header by the numbers of their flags, and its headers."""
+def parse_header(header):
+    """Returns the short-string properties of a content header by flag bit, and its headers."""
     flags, rest = struct.unpack(">H", header[12:14])[0], header[14:]
     texts, headers = {}, {}
     for bit in range(15, 1, -1):
@@ -52,7 +52,7 @@ def contents(header):
 
 
 def properties(headers=None, **texts):
-    """Flags and list, as arguments for `publish`."""
+    """Returns the property flags and the property list, as keyword arguments for `publish`."""
     flags, written = 0, b""
     values = {TEXTS[name]: short(value) for name, value in texts.items()}
     if headers is not None:
@@ -76,7 +76,7 @@ def client(broker):
 
 @pytest.fixture
 def reader(broker):
-    """A client that takes frames of no more than 8,192 bytes."""
+    """Opens clients with a frame_max of 8,192 bytes."""
     def open_reader():
         client = Client(broker)
         client.start()
@@ -93,7 +93,7 @@ def reader(broker):
 
 
 def message(client):
-    """Method, key and content header of the next message."""
+    """Returns the method ID, the routing key and the content header of the next message."""
     _, _, number, arguments = client.next()
     # deliver: tag, number, redelivered; get-ok: number, redelivered; return: code, text
     start = {60: 1 + arguments[0] + 9, 71: 9, 50: 3 + arguments[2]}[number]
@@ -119,32 +119,32 @@ def get(client, queue, auto_ack=True):
     return wait_for(found, what=f"a message in {queue}")
 
 
-def test_texts_are_bytes_in_deliveries_and_gets(client, queue):
+def test_non_utf8_properties_survive_deliveries_and_gets(client, queue):
     name = queue()
     client.publish("", name, b"x", **properties(**ALL_TEXTS))
     client.confirms(1)
     _, header, tag = get(client, name, auto_ack=False)
-    assert contents(header) == (SENT, {})
+    assert parse_header(header) == (SENT, {})
     client.send(method(1, BASIC, 90, struct.pack(">QB", tag, 1)))
     client.consume(name)
     _, _, header = message(client)
-    assert contents(header)[0] == SENT and b"x-acquired-count" in contents(header)[1]
+    assert parse_header(header)[0] == SENT and b"x-acquired-count" in parse_header(header)[1]
 
 
-def test_a_key_is_bytes_in_a_topic_exchange_and_in_what_comes_back(client, queue, exchange):
+def test_non_utf8_routing_key_survives_a_topic_exchange_and_a_return(client, queue, exchange):
     name = queue()
     topic = exchange("topic", (name, "a.*"))
     client.publish(topic, b"b." + LATIN, b"", mandatory=True, **properties(**ALL_TEXTS))
     client.publish(topic, b"a." + LATIN, b"x", mandatory=True, **properties(**ALL_TEXTS))
     number, key, header = message(client)
-    assert (number, key, contents(header)) == (50, b"b." + LATIN, (SENT, {}))
+    assert (number, key, parse_header(header)) == (50, b"b." + LATIN, (SENT, {}))
     client.confirms(2)
     assert get(client, name)[0] == b"a." + LATIN
 
 
-def test_a_dead_letter_has_key_texts_and_headers_as_they_were(client, queue, exchange):
-    letters = queue()
-    name = queue(dead_letter_exchange=exchange("topic", (letters, "#")))
+def test_dead_letter_keeps_its_non_utf8_key_properties_and_headers(client, queue, exchange):
+    dead_queue = queue()
+    name = queue(dead_letter_exchange=exchange("topic", (dead_queue, "#")))
     topic = exchange("topic", (name, "#"))
     headers = {LATIN: b"S" + long(b"1"), "cafè".encode("latin-1"): b"S" + long(b"2")}
     headers |= {b"h%d" % number: value for number, value in enumerate(sorted(VALUES))}
@@ -152,59 +152,59 @@ def test_a_dead_letter_has_key_texts_and_headers_as_they_were(client, queue, exc
     client.confirms(1)
     tag = get(client, name, auto_ack=False)[2]
     client.send(method(1, BASIC, 90, struct.pack(">QB", tag, 0)))
-    key, header, _ = get(client, letters)
-    texts, found = contents(header)
+    key, header, _ = get(client, dead_queue)
+    texts, found = parse_header(header)
     assert (key, texts) == (LATIN, SENT)
     assert {name: value for name, value in found.items() if not name.startswith(b"x-")} == headers
     assert b"S" + long(LATIN) in found[b"x-death"]
 
 
-def test_more_keys_are_bytes_too(client, queue, exchange):
+def test_non_utf8_cc_keys_are_routed(client, queue, exchange):
     name = queue()
     topic = exchange("topic", (name, "b.*"))
     headers = {b"CC": b"A" + long(b"S" + long(b"b." + LATIN))}
     client.publish(topic, b"a", b"x", **properties(headers))
     client.confirms(1)
-    assert contents(get(client, name)[1])[1] == headers
+    assert parse_header(get(client, name)[1])[1] == headers
 
 
-def test_a_binding_asks_for_bytes(client, queue):
+def test_headers_binding_matches_non_utf8_values_exactly(client, queue):
     name = queue()
     arguments = short(b"x-match") + b"S" + long(b"all") + short(b"place") + b"S" + long(LATIN)
     client.call(50, 20, struct.pack(">H", 0) + short(name.encode()) + short(b"amq.headers") + b"\0\0" + long(arguments))
     for place in (b"caf\xe8", LATIN):
         client.publish("amq.headers", b"", b"x", **properties({b"place": b"S" + long(place)}))
     client.confirms(2)
-    assert contents(get(client, name)[1])[1] == {b"place": b"S" + long(LATIN)}
+    assert parse_header(get(client, name)[1])[1] == {b"place": b"S" + long(LATIN)}
 
 
-def test_a_method_without_content_has_to_be_text(broker):
+def test_non_utf8_queue_name_closes_the_connection(broker):
     client = Client(broker).open().open_channel()
     client.send(method(1, 50, 10, struct.pack(">H", 0) + short(LATIN) + b"\0" + long(b"")))
     assert client.closed()[:2] == ("connection", 501)
 
 
 @pytest.mark.parametrize("bit", [8, 4], ids=["expiration", "user_id"])
-def test_what_the_broker_reads_has_to_be_right(broker, queue, bit):
+def test_non_utf8_expiration_or_user_id_closes_the_channel(broker, queue, bit):
     client = Client(broker).open().open_channel()
     client.publish("", queue(), b"x", flags=1 << bit, properties=short(UUID))
     assert client.closed()[:2] == ("channel", 406)
 
 
 @differs("messages with non-UTF-8 properties can be fetched over HTTP", rabbitmq=500, warren=200)
-def test_the_management_api_shows_a_message_with_such_bytes(http, client, queue, expected):
+def test_getting_a_message_with_non_utf8_properties_over_http(http, client, queue, expected):
     name = queue()
     client.publish("", name, b"x", **properties({LATIN: b"t\1"}, correlation_id=b"a" + LATIN))
     client.confirms(1)
-    wish = {"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}
-    status, shown = http.request("POST", f"queues/{path('/', name)}/get", wish)
+    get_request = {"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}
+    status, shown = http.request("POST", f"queues/{path('/', name)}/get", get_request)
     assert status == expected
     if status == 200:
         assert shown[0]["properties"] == {"correlation_id": "acaf\ufffd", "headers": {"caf\ufffd": True}}
 
 
 @differs("no frame exceeds the client's frame_max", rabbitmq=[{}, {7: b"2"}], warren=[{7: b"2"}, {7: b"3"}])
-def test_who_takes_small_frames_gets_the_others(client, reader, queue, expected):
+def test_client_with_a_small_frame_max_skips_a_message_with_larger_headers(client, reader, queue, expected):
     name = queue()
     large = {b"trace": b"S" + long(b"t" * 9_000)}
     client.publish("", name, b"", **properties(large))
@@ -212,39 +212,39 @@ def test_who_takes_small_frames_gets_the_others(client, reader, queue, expected)
     client.publish("", name, b"", **properties(message_id=b"3"))
     client.confirms(3)
     small = reader()
-    assert contents(get(small, name)[1])[0] == expected[0]
+    assert parse_header(get(small, name)[1])[0] == expected[0]
     small.call(BASIC, 10, struct.pack(">IHB", 0, 1, 0))
     small.consume(name)
     _, _, header = message(small)
-    assert contents(header)[0] == expected[1]
+    assert parse_header(header)[0] == expected[1]
     small.socket.close()
     if expected[0]:
-        assert contents(get(client, name)[1])[1].items() >= large.items()
+        assert parse_header(get(client, name)[1])[1].items() >= large.items()
 
 
 @differs("no frame exceeds the client's frame_max", rabbitmq=False, warren=True)
-def test_the_brokers_own_headers_make_room(client, reader, queue, expected):
-    letters = queue()
-    name = queue(dead_letter_exchange="", dead_letter_routing_key=letters)
+def test_headers_added_by_the_broker_are_trimmed_to_fit_frame_max(client, reader, queue, expected):
+    dead_queue = queue()
+    name = queue(dead_letter_exchange="", dead_letter_routing_key=dead_queue)
     sent = {b"trace": b"S" + long(b"t" * 8_100)}
     client.publish("", name, b"", **properties(sent))
     client.confirms(1)
     small = reader()
     tag = get(small, name, auto_ack=False)[2]
     small.send(method(1, BASIC, 90, struct.pack(">QB", tag, 0)))
-    header = get(small, letters)[1]
+    header = get(small, dead_queue)[1]
     assert (len(header) <= 8_184) == expected
-    assert contents(header)[1].items() >= sent.items()
+    assert parse_header(header)[1].items() >= sent.items()
 
 
 def declare(client, name):
-    """Declares a queue; the name in the answer."""
+    """Declares a queue, and returns the name in `queue.declare-ok`."""
     answer = client.call(50, 10, struct.pack(">H", 0) + short(name.encode()) + b"\2" + long(b""))
     return answer[1:1 + answer[0]].decode()
 
 
 @pytest.mark.parametrize("ends", ["\n", "\r\n", "\r"])
-def test_names_have_no_line_ends(broker, channel, client, fresh, ends):
+def test_line_breaks_are_stripped_from_names(broker, channel, client, fresh, ends):
     queue, exchange = fresh("queue"), fresh("exchange")
     declare(client, queue + ends)
     channel.exchange_declare(exchange + ends, "fanout")
@@ -256,26 +256,26 @@ def test_names_have_no_line_ends(broker, channel, client, fresh, ends):
 
 
 @differs("line breaks in names are ignored everywhere", rabbitmq="", warren="\n")
-def test_the_answer_has_the_name_that_was_asked_for(client, fresh, expected):
+def test_declare_ok_echoes_a_name_with_a_line_break(client, fresh, expected):
     name = fresh("queue")
     assert declare(client, name + "\n") == name + expected
 
 
 @differs("line breaks in names are ignored everywhere", rabbitmq=404, warren="ok")
-def test_who_declares_with_a_line_end_reads_with_it(client, channel, fresh, expected):
+def test_get_accepts_a_queue_name_with_a_line_break(client, channel, fresh, expected):
     name = fresh("queue")
     declare(client, name + "\n")
     assert outcome(channel.basic_get, name + "\n") == expected
 
 
 @differs("line breaks in names are ignored everywhere", rabbitmq=False, warren=True)
-def test_who_declares_with_a_line_end_publishes_with_it(broker, client, fresh, expected):
+def test_publish_accepts_a_queue_name_with_a_line_break(broker, client, fresh, expected):
     name = fresh("queue")
     declare(client, name + "\n")
     assert broker.routes(name + "\n") == expected
 
 
-def test_the_management_api_takes_line_ends_out_of_names(http, broker, fresh):
+def test_management_api_strips_line_breaks_from_names(http, broker, fresh):
     name = fresh("queue")
     http.put(f"queues/{path('/', name + chr(10))}", {"durable": True})
     assert broker.has(name)

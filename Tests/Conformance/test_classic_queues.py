@@ -24,13 +24,13 @@ def publish_each(publish, queue, *priorities):
     (5, (None, 1, 0, 4), [b"4", b"1", b"None", b"0"]),
     (100, (50, 90, 30, 200, 100), [b"200", b"100", b"90", b"50", b"30"]),
 ])
-def test_messages_come_by_the_priorities_that_the_queue_asks_for(channel, classic, publish, highest, sent, order):
+def test_messages_are_ordered_by_priority_up_to_max_priority(channel, classic, publish, highest, sent, order):
     name = classic(max_priority=highest)
     publish_each(publish, name, *sent)
     assert bodies(take(channel, name, len(sent))) == order
 
 
-def test_whoever_asks_for_priorities_means_a_classic_queue(channel, http, broker, fresh, publish):
+def test_max_priority_without_a_type_declares_a_classic_queue(channel, http, broker, fresh, publish):
     name = fresh("queue")
     for _ in range(2):
         broker.stage.queue_declare(name, durable=True, arguments=x(max_priority=5))
@@ -52,7 +52,7 @@ def test_a_full_queue_drops_the_highest_priority(channel, classic, publish):
     assert bodies(take(channel, name, 2)) == [b"5", b"1"]
 
 
-def test_a_message_may_fail_as_often_as_it_wants(connect, classic, publish):
+def test_classic_queue_has_no_default_delivery_limit(connect, classic, publish):
     name = classic()
     publish(name, b"m")
     connection = connect()
@@ -66,27 +66,27 @@ def test_a_message_may_fail_as_often_as_it_wants(connect, classic, publish):
     assert get(channel, name).body == b"m"
 
 
-def test_returned_messages_do_not_tell_how_often(connect, classic, publish):
-    letters = classic()
-    name = classic(dead_letter_exchange="", dead_letter_routing_key=letters)
+def test_requeued_messages_have_no_delivery_count_headers(connect, classic, publish):
+    dead_queue = classic()
+    name = classic(dead_letter_exchange="", dead_letter_routing_key=dead_queue)
     publish(name, b"m")
     channel = connect().channel()
     channel.basic_reject(get(channel, name).tag)
     message = get(channel, name)
     assert message.redelivered and not message.properties.headers
     channel.basic_reject(message.tag, requeue=False)
-    headers = get(channel, letters).properties.headers
+    headers = get(channel, dead_queue).properties.headers
     assert headers["x-first-death-queue"] == name
     assert not {"x-delivery-count", "x-acquired-count"} & set(headers)
 
 
-def test_an_exclusive_consumer_and_a_single_active_one_exclude_each_other(channel, classic):
+def test_exclusive_consumer_is_refused_with_single_active_consumer(channel, classic):
     name = classic(single_active_consumer=True)
     with refused(403, f"ACCESS_REFUSED - queue '{name}' in vhost '/' in exclusive use"):
         Consumer(channel, name, exclusive=True)
 
 
-def test_a_single_active_consumer_gives_way_to_nobody(connect, classic, publish):
+def test_single_active_consumer_does_not_yield_to_a_higher_priority(connect, classic, publish):
     name = classic(single_active_consumer=True)
     first = Consumer(connect().channel(), name)
     publish(name, b"1")
@@ -96,18 +96,18 @@ def test_a_single_active_consumer_gives_way_to_nobody(connect, classic, publish)
     assert bodies(first.wait(2)) == [b"1", b"2"] and not second.rest()
 
 
-def test_a_get_takes_from_a_queue_with_a_single_active_consumer(channel, classic, publish):
+def test_get_works_on_a_queue_with_a_single_active_consumer(channel, classic, publish):
     name = classic(single_active_consumer=True)
     publish(name, b"m")
     assert get(channel, name).body == b"m"
 
 
-def test_the_type_shows(http, classic):
+def test_api_reports_the_classic_type(http, classic):
     view = http.get(path("queues", "/", classic()))
     assert (view["type"], view["arguments"]) == ("classic", {"x-queue-type": "classic"})
 
 
-def test_a_classic_queue_is_no_quorum_queue(channel, classic):
+def test_redeclaring_a_classic_queue_as_quorum_is_refused(channel, classic):
     name = classic()
     with refused(406, f"inequivalent arg 'x-queue-type' for queue '{name}' in vhost '/': received 'quorum' but "
                       "current is 'classic'"):
@@ -115,13 +115,13 @@ def test_a_classic_queue_is_no_quorum_queue(channel, classic):
 
 
 @differs("redeclaring a queue without x-queue-type accepts its current type", rabbitmq=406, warren="ok")
-def test_a_quorum_queue_is_declared_again_without_a_type(channel, queue, expected):
+def test_quorum_queue_can_be_redeclared_without_a_type(channel, queue, expected):
     assert outcome(channel.queue_declare, queue(), durable=True) == expected
 
 
 @differs("classic queues accept quorum queue arguments", rabbitmq=406, warren="ok")
 @pytest.mark.parametrize("argument, value", [
     ("delivery_limit", 2), ("dead_letter_strategy", "at-least-once"), ("delayed_retry_type", "all")])
-def test_an_argument_of_quorum_queues(channel, name, expected, argument, value):
+def test_classic_queue_accepts_quorum_queue_arguments(channel, name, expected, argument, value):
     arguments = x(queue_type="classic", **{argument: value})
     assert outcome(channel.queue_declare, name, durable=True, arguments=arguments) == expected

@@ -1,4 +1,4 @@
-"""Dead letters whose way is not straight: full targets, queues that end, keys that no reader sees, circles."""
+"""Dead-lettering in special cases: full targets, deleted source queues, CC and BCC keys, and cycles."""
 import pytest
 
 from broker import Consumer, bodies, differs, get, is_empty, take, wait_for, x
@@ -6,7 +6,7 @@ from broker import Consumer, bodies, differs, get, is_empty, take, wait_for, x
 
 @pytest.fixture
 def full(channel, fresh, publish, letters):
-    """A queue that has no room, and makes dead letters of what it refuses."""
+    """A full queue that dead-letters the messages that it refuses."""
     name = fresh("queue")
     channel.queue_declare(name, durable=True, arguments=x(
         max_length=1, overflow="reject-publish-dlx", dead_letter_exchange="", dead_letter_routing_key=letters))
@@ -14,18 +14,18 @@ def full(channel, fresh, publish, letters):
     return name
 
 
-def test_a_full_queue_buries_a_dead_letter_once(channel, queue, letters, full, publish):
+def test_full_queue_dead_letters_a_refused_dead_letter_only_once(channel, queue, letters, full, publish):
     name = queue(dead_letter_exchange="", dead_letter_routing_key=full)
     publish(name, b"first", b"second")
     for _ in range(2):
         channel.basic_reject(get(channel, name).tag, requeue=False)
     consumer = Consumer(channel, letters, auto_ack=True)
     consumer.wait(2)
-    # Whatever is tried again is so after a second.
+    # A retry would come after one second.
     assert bodies(consumer.rest(seconds=1.5)) == [b"first", b"second"]
 
 
-def test_what_is_moved_to_a_full_queue_stays(channel, http, queue, letters, full, publish, broker):
+def test_move_to_a_full_queue_leaves_the_message_in_the_source(channel, http, queue, letters, full, publish, broker):
     if not broker.is_warren:
         pytest.skip("RabbitMQ has no such call")
     name = queue()
@@ -35,7 +35,8 @@ def test_what_is_moved_to_a_full_queue_stays(channel, http, queue, letters, full
 
 
 @pytest.mark.parametrize("end", ["delete", "delete if unused", "delete over HTTP", "cancel", "close"])
-def test_rejected_messages_outlive_their_queue(connect, http, channel, letters, fresh, publish, end):
+def test_rejected_messages_are_dead_lettered_although_their_queue_is_deleted(
+        connect, http, channel, letters, fresh, publish, end):
     for _ in range(5):
         name = fresh("queue")
         connection = connect()
@@ -53,14 +54,14 @@ def test_rejected_messages_outlive_their_queue(connect, http, channel, letters, 
         elif end == "delete if unused":
             worker.queue_delete(name, if_unused=True)
         elif end == "delete over HTTP":
-            # So that the queue has heard of it.
+            # This round trip ensures that the queue has processed the nack.
             worker.queue_declare(name, passive=True)
             http.do("DELETE", f"queues/%2F/{name}")
         connection.close()
         assert bodies(take(channel, letters, 10)) == sent
 
 
-def test_a_queue_that_expires_keeps_letters_that_nobody_takes_yet(channel, fresh, queue, publish):
+def test_expiring_queue_keeps_dead_letters_until_their_target_has_room(channel, fresh, queue, publish):
     letters = queue(max_length=1, overflow="reject-publish")
     publish(letters, b"there")
     name = fresh("queue")
@@ -71,8 +72,8 @@ def test_a_queue_that_expires_keeps_letters_that_nobody_takes_yet(channel, fresh
     assert bodies(take(channel, letters, 2)) == [b"there", b"x"]
 
 
-def leave(connect, publish, name, letters, previous=None):
-    """A consumer of an auto-delete queue rejects a message and leaves, the last one but for a previous one."""
+def reject_and_cancel(connect, publish, name, letters, previous=None):
+    """Consumes from an auto-delete queue, rejects a message and cancels. Cancels `previous` first, to be last."""
     channel = connect().channel()
     channel.queue_declare(name, durable=True, auto_delete=True, arguments=x(
         dead_letter_exchange="", dead_letter_routing_key=letters))
@@ -85,12 +86,12 @@ def leave(connect, publish, name, letters, previous=None):
 
 
 @pytest.mark.parametrize("door", ["AMQP", "HTTP"])
-def test_a_queue_that_its_last_consumer_has_left_is_declared_anew(
+def test_auto_delete_queue_with_pending_dead_letters_can_be_redeclared(
         connect, channel, http, fresh, queue, publish, door):
     letters = queue(max_length=1, overflow="reject-publish")
     publish(letters, b"there")
     name = fresh("queue")
-    leave(connect, publish, name, letters)
+    reject_and_cancel(connect, publish, name, letters)
     if door == "AMQP":
         channel.queue_declare(name, durable=True, auto_delete=True, arguments=x(
             dead_letter_exchange="", dead_letter_routing_key=letters))
@@ -98,26 +99,27 @@ def test_a_queue_that_its_last_consumer_has_left_is_declared_anew(
         http.do("PUT", f"queues/%2F/{name}", {"durable": True, "auto_delete": True, "arguments": x(
             dead_letter_exchange="", dead_letter_routing_key=letters)})
     publish(name, b"confirmed")
-    # The dead letter might have kept the old queue so long.
+    # Wait for as long as the pending dead letter could have kept the old queue alive.
     channel.connection.sleep(2)
     assert bodies(take(channel, name, 1)) == [b"confirmed"]
 
 
-def test_each_time_a_queue_is_left_its_letters_have_time(connect, channel, fresh, queue, publish, broker):
+def test_auto_delete_waits_for_dead_letters_each_time_the_last_consumer_leaves(
+        connect, channel, fresh, queue, publish, broker):
     if not broker.is_warren:
         pytest.skip("nobody comes back to a queue that is gone at once")
     letters = queue(max_length=1, overflow="reject-publish")
     publish(letters, b"there")
     name = fresh("queue")
-    leave(connect, publish, name, letters)
+    reject_and_cancel(connect, publish, name, letters)
     staying = Consumer(channel, name)
     assert bodies(take(channel, letters, 2)) == [b"there", b"rejected"]
     channel.connection.sleep(1.5)
-    leave(connect, publish, name, letters, staying)
+    reject_and_cancel(connect, publish, name, letters, staying)
     assert bodies(take(channel, letters, 1)) == [b"rejected"]
 
 
-def test_bcc_keys_lead_dead_letters_and_show_nowhere(channel, queue, exchange, publish):
+def test_bcc_keys_route_dead_letters_but_stay_hidden(channel, queue, exchange, publish):
     targets = queue(), queue()
     dead = exchange("direct", (targets[0], "a"), (targets[1], "b"))
     name = queue(dead_letter_exchange=dead)
@@ -130,7 +132,7 @@ def test_bcc_keys_lead_dead_letters_and_show_nowhere(channel, queue, exchange, p
         assert "BCC" not in message.headers and [entry["queue"] for entry in message.deaths] == [name]
 
 
-def test_a_key_that_a_queue_names_replaces_cc_for_good(channel, queue, exchange, publish):
+def test_dead_letter_routing_key_permanently_replaces_cc_keys(channel, queue, exchange, publish):
     copies, last = queue(), queue()
     dead = exchange("direct", (copies, "copy"), (last, "parked"))
     parked = queue(dead_letter_exchange=dead)
@@ -143,8 +145,8 @@ def test_a_key_that_a_queue_names_replaces_cc_for_good(channel, queue, exchange,
     assert is_empty(channel, copies)
 
 
-def circle(channel, fresh, **more):
-    """A queue for work and one that has what failed there wait."""
+def declare_retry_cycle(channel, fresh, **more):
+    """Declares a work queue and a retry queue that dead-letter to each other."""
     work, pause = fresh("queue"), fresh("queue")
     channel.queue_declare(work, durable=True, arguments=x(
         queue_type="quorum", delivery_limit=1, dead_letter_exchange="", dead_letter_routing_key=pause, **more))
@@ -155,8 +157,8 @@ def circle(channel, fresh, **more):
 
 @differs("a message that reaches its delivery limit may return through a retry queue",
          rabbitmq=False, warren=True)
-def test_what_failed_too_often_comes_back_from_a_pause(channel, fresh, publish, expected):
-    work, pause = circle(channel, fresh)
+def test_message_over_the_delivery_limit_returns_through_a_retry_queue(channel, fresh, publish, expected):
+    work, pause = declare_retry_cycle(channel, fresh)
     publish(work, b"x")
     for _ in range(2):
         channel.basic_reject(get(channel, work).tag, requeue=True)
@@ -167,7 +169,7 @@ def test_what_failed_too_often_comes_back_from_a_pause(channel, fresh, publish, 
         assert is_empty(channel, work) and is_empty(channel, pause)
 
 
-def test_at_least_once_keeps_what_goes_round_in_a_circle(channel, http, fresh, publish):
+def test_at_least_once_keeps_a_dead_letter_that_is_in_a_cycle(channel, http, fresh, publish):
     one, two = fresh("queue"), fresh("queue")
     for name, target in ((one, two), (two, one)):
         channel.queue_declare(name, durable=True, arguments=x(
@@ -177,7 +179,7 @@ def test_at_least_once_keeps_what_goes_round_in_a_circle(channel, http, fresh, p
     wait_for(lambda: http.get(f"queues/%2F/{two}").get("messages_dlx"), what="a dead letter that stays")
 
 
-def test_waiting_for_room_counts_as_no_delivery(channel, queue, publish):
+def test_waiting_for_room_in_the_target_does_not_count_as_a_delivery(channel, queue, publish):
     letters = queue(max_length=1, overflow="reject-publish")
     publish(letters, b"there")
     name = queue(message_ttl=100, dead_letter_exchange="", dead_letter_routing_key=letters)

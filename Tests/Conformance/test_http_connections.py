@@ -1,4 +1,4 @@
-"""The management port follows HTTP/1 in when a connection ends and when a body is sent."""
+"""The management port follows HTTP/1 for `Connection: close`, `Upgrade` and `Expect: 100-continue`."""
 import http.client as client
 import socket
 
@@ -16,7 +16,7 @@ def head(http, line, *headers):
     return "\r\n".join([line, "Host: broker", f"Authorization: {http.authorization}", *headers, "", ""]).encode()
 
 
-def answer(wire):
+def read_response(wire):
     response = client.HTTPResponse(wire)
     response.begin()
     response.read()
@@ -25,9 +25,9 @@ def answer(wire):
 
 @pytest.mark.parametrize("version, headers", [
     ("1.0", []), ("1.1", ["Connection: close"]), ("1.1", ["Connection: Close"]), ("1.1", ["Connection: TE, close"])])
-def test_the_connection_ends_after_its_last_request(http, wire, version, headers):
+def test_connection_closes_after_http_1_0_or_connection_close(http, wire, version, headers):
     wire.sendall(head(http, f"GET /api/whoami HTTP/{version}", *headers))
-    assert answer(wire).status == 200
+    assert read_response(wire).status == 200
     assert wire.recv(1) == b""
 
 
@@ -36,16 +36,16 @@ def test_an_offered_upgrade_does_not_stall_the_next_request(http, wire, line, bo
     request = head(http, f"{line} HTTP/1.1", "Connection: Upgrade", "Upgrade: other", "Content-Type: application/json",
                    f"Content-Length: {len(body)}") + body
     wire.sendall(request)
-    first = answer(wire)
+    first = read_response(wire)
     assert first.status == status
     if first.will_close:
         assert wire.recv(1) == b""
     else:
         wire.sendall(request)
-        assert answer(wire).status == status
+        assert read_response(wire).status == status
 
 
-def test_a_client_is_told_to_send_its_body(http, wire):
+def test_expect_100_continue_gets_an_interim_response(http, wire):
     for _ in range(2):
         wire.sendall(head(http, "POST /api/definitions HTTP/1.1", "Expect: 100-continue", "Content-Length: 2",
                           "Content-Type: application/json"))
@@ -54,4 +54,4 @@ def test_a_client_is_told_to_send_its_body(http, wire):
             interim += wire.recv(1)
         assert interim.startswith(b"HTTP/1.1 100")
         wire.sendall(b"{}")
-        assert answer(wire).status == 204
+        assert read_response(wire).status == 204

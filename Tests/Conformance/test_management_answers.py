@@ -33,7 +33,7 @@ def unreviewed(found):
 
 def record(broker):
     with Scenario(broker) as scenario:
-        # RabbitMQ collects its statistics periodically, and tells of no moment at which they are complete.
+        # RabbitMQ collects its statistics periodically, and gives no sign when they are complete.
         time.sleep(12)
         answers = read(scenario) | change(scenario)
     lines = [f" {json.dumps(name)}: {json.dumps(found, ensure_ascii=False)}" for name, found in answers.items()]
@@ -45,7 +45,7 @@ def test_answers_differ_only_as_reviewed(broker, http, request):
         return record(broker) if request.config.option.record else pytest.skip("RabbitMQ is the reference")
     expected = json.loads(RECORD.read_text())
     with Scenario(broker) as scenario:
-        # Statistics follow within seconds.
+        # Retry, because the statistics lag by a few seconds.
         deadline = time.monotonic() + 25
         while True:
             actual = read(scenario)

@@ -27,7 +27,7 @@ def remaining(broker, channel):
 
 @pytest.mark.parametrize("version", ["1.0", "1.1", "1.2"])
 @pytest.mark.parametrize("mode, left", [("client", [b"3"]), ("client-individual", [b"1", b"3"])])
-def test_an_ack_of_the_second_message_leaves(stomp, filled, remaining, version, mode, left):
+def test_ack_is_cumulative_only_in_client_mode(stomp, filled, remaining, version, mode, left):
     name = filled()
     client = stomp(version).subscribe(f"/amq/queue/{name}", ack=mode)
     client.settle("ACK", client.messages(3)[1])
@@ -35,7 +35,7 @@ def test_an_ack_of_the_second_message_leaves(stomp, filled, remaining, version, 
     assert remaining(name, len(left)) == left
 
 
-def test_automatic_acknowledgement_leaves_nothing(stomp, filled, publish):
+def test_auto_ack_removes_delivered_messages(stomp, filled, publish):
     name = filled()
     client = stomp().subscribe(f"/amq/queue/{name}")
     client.messages(3)
@@ -54,7 +54,7 @@ def test_messages_of_a_lost_connection_are_redelivered(stomp, filled):
 
 
 @differs("A cumulative ACK covers only its own subscription", rabbitmq=[], warren=[b"1", b"2", b"3"])
-def test_a_cumulative_ack_with_two_subscriptions(stomp, filled, remaining, expected):
+def test_cumulative_ack_covers_only_its_own_subscription(stomp, filled, remaining, expected):
     first, second, client = filled(), filled(), stomp()
     client.subscribe(f"/amq/queue/{first}", id="first", ack="client").messages(3)
     client.settle("ACK", client.subscribe(f"/amq/queue/{second}", id="second", ack="client").messages(3)[1])
@@ -64,7 +64,7 @@ def test_a_cumulative_ack_with_two_subscriptions(stomp, filled, remaining, expec
 
 
 @differs("A message can be acknowledged after UNSUBSCRIBE", rabbitmq="ERROR", warren="RECEIPT")
-def test_an_ack_after_unsubscribe(stomp, filled, expected):
+def test_message_can_be_acknowledged_after_unsubscribe(stomp, filled, expected):
     client = stomp().subscribe(f"/amq/queue/{filled()}", ack="client-individual")
     first = client.messages(3)[0]
     client.request("UNSUBSCRIBE", id="s")
@@ -82,7 +82,7 @@ def test_prefetch_limits_unacknowledged_messages(stomp, filled):
 
 @pytest.mark.parametrize("version", ["1.1", "1.2"])
 @pytest.mark.parametrize("mode, returned", [("client", [b"1", b"2"]), ("client-individual", [b"2"])])
-def test_a_nack_of_the_second_message_requeues(stomp, filled, version, mode, returned):
+def test_nack_requeues_cumulatively_only_in_client_mode(stomp, filled, version, mode, returned):
     client = stomp(version).subscribe(f"/amq/queue/{filled()}", ack=mode)
     client.settle("NACK", client.messages(3)[1])
     again = client.messages(len(returned))
@@ -95,8 +95,8 @@ def test_a_nack_without_requeue_dead_letters(stomp, filled, queue, channel):
     name = filled(dead_letter_exchange="", dead_letter_routing_key=dead)
     client = stomp().subscribe(f"/amq/queue/{name}", ack="client-individual")
     client.settle("NACK", client.message(), requeue="false")
-    letter = get(channel, dead)
-    assert (letter.body, letter.deaths[0]["reason"]) == (b"1", "rejected")
+    dead_letter = get(channel, dead)
+    assert (dead_letter.body, dead_letter.deaths[0]["reason"]) == (b"1", "rejected")
 
 
 @pytest.mark.parametrize("command", ["ACK", "NACK"])
@@ -150,7 +150,7 @@ def test_an_open_transaction_ends_with_its_connection(stomp, queue):
 
 
 @pytest.mark.parametrize("ending, left", [("COMMIT", [b"2", b"3"]), ("ABORT", [b"1", b"2", b"3"])])
-def test_an_ack_in_a_transaction(stomp, filled, remaining, ending, left):
+def test_ack_in_a_transaction_takes_effect_only_on_commit(stomp, filled, remaining, ending, left):
     name = filled()
     client = stomp().subscribe(f"/amq/queue/{name}", ack="client-individual")
     client.request("BEGIN", transaction="t")
@@ -189,7 +189,7 @@ def test_a_transaction_commits_after_another_has_covered_its_ack(stomp, filled, 
 
 
 @differs("A commit fails if it cannot move a message", rabbitmq="RECEIPT", warren="ERROR")
-def test_a_transaction_whose_target_queue_is_deleted(stomp, filled, queue, channel, remaining, expected):
+def test_commit_fails_if_its_target_queue_was_deleted(stomp, filled, queue, channel, remaining, expected):
     source, target = filled(), queue()
     client = stomp().subscribe(f"/amq/queue/{source}", ack="client")
     last = client.messages(3)[2]
@@ -205,14 +205,14 @@ def test_a_transaction_whose_target_queue_is_deleted(stomp, filled, queue, chann
 
 
 @differs("A client can ask for receipts before the commit", rabbitmq=[], warren=["send"])
-def test_the_receipt_of_a_message_in_a_transaction_on_request(stomp, queue, expected):
+def test_receipts_before_commit_can_be_requested(stomp, queue, expected):
     client = stomp(receipts_before_commit="true")
     client.request("BEGIN", transaction="t")
     client.send("SEND", destination=f"/amq/queue/{queue()}", transaction="t", receipt="send")
     assert [frame["receipt-id"] for frame in client.rest()] == expected
 
 
-def test_a_transaction_s_name_can_be_used_again(stomp, queue, remaining):
+def test_transaction_name_can_be_reused(stomp, queue, remaining):
     name, client = queue(), stomp()
     for body in (b"1", b"2"):
         client.request("BEGIN", transaction="t")

@@ -31,7 +31,7 @@ def test_the_highest_common_version_is_chosen(stomp, offered, chosen):
     assert connected["session"] and "/" in connected["server"]
 
 
-def test_without_a_common_version_the_error_lists_the_server_s(stomp_socket):
+def test_version_mismatch_error_lists_the_supported_versions(stomp_socket):
     error = stomp_socket().try_login("2.0")
     assert (error.command, error["message"], error["version"]) == ("ERROR", "Version mismatch", "1.0,1.1,1.2")
 
@@ -49,7 +49,7 @@ def test_without_a_login_the_default_user_is_used(stomp, queue):
 
 
 @pytest.mark.parametrize("headers", [{"login": "nobody-at-all"}, {"host": "no-such-vhost"}], ids=["user", "vhost"])
-def test_a_login_is_refused_for_an_unknown(stomp_socket, headers):
+def test_login_is_refused_for_an_unknown_user_or_vhost(stomp_socket, headers):
     client = stomp_socket()
     error = client.try_login(**headers)
     assert (error.command, error["message"]) == ("ERROR", "Bad CONNECT")
@@ -99,7 +99,7 @@ def test_disconnect_is_answered_and_earlier_messages_are_kept(stomp, queue, brok
 
 @pytest.mark.parametrize("wished, answered", [(None, "0,0"), ("0,0", "0,0"), ("500,2500", "2000,1000"),
                                               ("10000,0", "0,10000")])
-def test_heart_beats_follow_the_client_s_wish_in_whole_seconds(stomp, wished, answered):
+def test_heart_beats_follow_the_client_request_in_whole_seconds(stomp, wished, answered):
     assert stomp(heart_beat=wished).connected["heart-beat"] == answered
 
 
@@ -133,7 +133,7 @@ def test_topic_permissions_apply(stomp, account, http, command):
     assert client.error()["message"] == "access_refused"
 
 
-def test_another_user_s_id_is_refused(stomp, account):
+def test_user_id_of_another_user_is_refused(stomp, account):
     client = stomp(**account())
     client.send("SEND", destination="/topic/a", user_id="guest")
     assert client.error()["message"] == "precondition_failed"

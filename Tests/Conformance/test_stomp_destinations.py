@@ -49,7 +49,7 @@ def test_a_queue_with_other_arguments_is_refused(stomp, queue):
 
 
 @differs("Redeclaring a queue without x-queue-type accepts its current type", rabbitmq="ERROR", warren="RECEIPT")
-def test_an_existing_quorum_queue_as_a_queue_destination(stomp, queue, expected):
+def test_queue_destination_accepts_an_existing_quorum_queue(stomp, queue, expected):
     client = stomp()
     client.send("SEND", destination=f"/queue/{queue()}", receipt="1")
     assert client.frame().command == expected
@@ -64,7 +64,7 @@ def test_an_existing_queue_is_used_without_a_declaration(stomp, queue):
 
 @pytest.mark.parametrize("command, destination", [
     ("SUBSCRIBE", "/amq/queue/{}"), ("SUBSCRIBE", "/exchange/{}/key"), ("SEND", "/exchange/{}/key")])
-def test_what_does_not_exist_is_not_found(stomp, name, command, destination):
+def test_missing_queue_or_exchange_gives_not_found(stomp, name, command, destination):
     client = stomp()
     client.send(command, destination=destination.format(name), id="1")
     assert client.ending()[0]["message"] == "not_found"
@@ -110,7 +110,7 @@ def test_a_topic_is_a_routing_key_of_amq_topic(stomp, name, publish):
 
 
 @pytest.mark.parametrize("kind, suffix", [("direct", "/key"), ("fanout", "")])
-def test_an_exchange_destination(stomp, exchange, kind, suffix):
+def test_exchange_destination_publishes_and_subscribes(stomp, exchange, kind, suffix):
     destination = f"/exchange/{exchange(kind)}{suffix}"
     client = stomp().subscribe(destination)
     stomp(node=1).publish(destination, b"x")
@@ -128,14 +128,14 @@ def test_an_encoded_slash_is_part_of_a_name(stomp, exchange, queue, channel):
 
 
 @pytest.mark.parametrize("leave", ["unsubscribe", "close"])
-def test_the_queue_of_a_topic_subscription_is_deleted_on(stomp, name, broker, leave):
+def test_topic_subscription_queue_is_deleted_on_unsubscribe_or_close(stomp, name, broker, leave):
     client = stomp().subscribe(f"/topic/{name}", x_queue_name=name)
     assert broker.routes(name)
     client.request("UNSUBSCRIBE", id="s") if leave == "unsubscribe" else client.close()
     wait_for(lambda: not broker.routes(name))
 
 
-def test_a_durable_subscription_keeps_messages_under_rabbitmq_s_queue_name(stomp, name, broker):
+def test_durable_subscription_keeps_messages_under_the_same_queue_name_as_rabbitmq(stomp, name, broker):
     assert subscription_queue("my-durable", "1234") == "stomp-subscription-ywnduRGdS9QBdgzKJKz3-A"
     topic, queue = f"/topic/{name}", subscription_queue(name, "1234")
     stomp().subscribe(topic, id="1234", **DURABLE).disconnect()
@@ -195,7 +195,7 @@ def test_a_bad_destination_is_refused(stomp, command, destination, message):
     assert client.error()["message"] == message
 
 
-def test_a_subscription_without_an_id_is_named_by_its_destination(stomp, queue, broker):
+def test_subscription_without_an_id_is_identified_by_its_destination(stomp, queue, broker):
     name = queue()
     client = stomp("1.0").subscribe(f"/amq/queue/{name}", id=None)
     client.publish(f"/amq/queue/{name}", b"first")

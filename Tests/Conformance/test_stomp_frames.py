@@ -79,13 +79,13 @@ def test_escapes_are_decoded_and_encoded(stomp, queue, channel, version, escaped
 
 
 @differs("STOMP 1.0 has no escapes", rabbitmq="a:b", warren=r"a\cb")
-def test_a_backslash_in_version_1_0(stomp, queue, channel, expected):
+def test_version_1_0_does_not_unescape_backslashes(stomp, queue, channel, expected):
     name = queue()
     stomp("1.0").publish(f"/amq/queue/{name}", b"x", note=r"a\cb")
     assert get(channel, name).headers["note"] == expected
 
 
-def test_header_values_are_kept_and_the_first_of_two_counts(stomp, queue):
+def test_header_values_are_unchanged_and_the_first_duplicate_wins(stomp, queue):
     destination = f"/amq/queue/{queue()}"
     client = stomp().subscribe(destination)
     client.write(f"SEND\ndestination:{destination}\na:1\na:2\nspaced: x \nempty:\nnäme:wört\n\n\0".encode())
@@ -130,7 +130,7 @@ def test_frames_may_arrive_byte_by_byte(stomp, queue):
 
 @differs("Every ERROR frame is followed by a close", rabbitmq=False, warren=True)
 @pytest.mark.parametrize("command", ["FETCH", "S" * 100], ids=len)
-def test_an_unknown_command(stomp, expected, command):
+def test_unknown_command_gets_an_error_and_a_close(stomp, expected, command):
     client = stomp()
     client.send(command)
     error = client.error()
@@ -140,7 +140,7 @@ def test_an_unknown_command(stomp, expected, command):
 
 @differs("An ERROR frame names the receipt of the frame that failed", rabbitmq=None, warren="77")
 @pytest.mark.parametrize("command, destination", [("SEND", "/nowhere/a"), ("SUBSCRIBE", "/amq/queue/no-such-queue")])
-def test_the_error_for_a_frame_with_a_receipt(stomp, expected, command, destination):
+def test_error_frame_carries_the_receipt_id_of_the_failed_frame(stomp, expected, command, destination):
     client = stomp()
     client.send(command, destination=destination, id="1", receipt="77")
     assert client.error().headers.get("receipt-id") == expected
@@ -157,7 +157,7 @@ MALFORMED = {
 
 @differs(REPORTED, rabbitmq=[], warren=["ERROR"])
 @pytest.mark.parametrize("fault", MALFORMED)
-def test_the_connection_is_closed_after(stomp, queue, channel, expected, fault):
+def test_malformed_frame_closes_the_connection(stomp, queue, channel, expected, fault):
     name, client = queue(), stomp()
     client.publish(f"/amq/queue/{name}", b"confirmed")
     client.write(MALFORMED[fault])
@@ -167,7 +167,7 @@ def test_the_connection_is_closed_after(stomp, queue, channel, expected, fault):
 
 @differs("An oversized STOMP header or content-length is refused immediately", rabbitmq=[], warren=["Frame too large"])
 @pytest.mark.parametrize("headers", [{"note": "x" * 200_000}, {"content-length": 1 << 40}], ids=["header", "length"])
-def test_an_oversized(stomp, expected, headers):
+def test_oversized_header_or_content_length_is_refused_immediately(stomp, expected, headers):
     client = stomp()
     client.send("SEND", headers, destination="/topic/a")
     assert [frame["message"] for frame in client.rest(3)] == expected
@@ -182,7 +182,7 @@ def test_a_frame_before_the_login_is_limited_to_64_kib(stomp_socket, expected):
 
 
 @differs("A STOMP body can be as large as any other message", rabbitmq=[], warren=["RECEIPT"])
-def test_a_body_of_five_megabytes(stomp, expected):
+def test_body_of_five_megabytes_is_accepted(stomp, expected):
     client = stomp()
     client.send("SEND", body=b"x" * 5_000_000, destination="/topic/nobody", content_length=5_000_000, receipt="1")
     client.send("DISCONNECT")

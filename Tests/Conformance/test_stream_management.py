@@ -47,7 +47,7 @@ def archived(http, queue):
     http.request("DELETE", policy)
 
 
-def log(name, *rest):
+def stream_route(name, *rest):
     return "warren/" + path("streams", "/", name, *rest)
 
 
@@ -59,14 +59,14 @@ def metric(http, endpoint, name, stream):
 
 def acknowledge(http, channel, name, count):
     """Consumes messages, and returns a time between their acknowledgements and all later ones."""
-    end = http.get(log(name, "offsets"))["next_offset"] + count
+    end = http.get(stream_route(name, "offsets"))["next_offset"] + count
     take(channel, name, count)
-    last = wait_for(lambda: http.get(log(name, "messages") + f"?offset={end - 1}")["messages"])[0]["timestamp"]
+    last = wait_for(lambda: http.get(stream_route(name, "messages") + f"?offset={end - 1}")["messages"])[0]["timestamp"]
     wait_for(lambda: time.time() * 1000 > last + 50)
     return datetime.datetime.fromtimestamp((last + 1.5) / 1000, datetime.UTC).isoformat(timespec="milliseconds")
 
 
-def test_a_stream_is_listed_and_its_length_is_no_backlog(http, warren, name, publish):
+def test_stream_is_listed_and_its_length_is_not_reported_as_a_backlog(http, warren, name, publish):
     warren("queue", "declare", name, "--type", "stream")
     publish(name, *numbered(0, 20))
     found = wait_for(lambda: (one := http.get(path("queues", "/", name)))["messages"] == 20 and one["segments"] and one)
@@ -109,14 +109,14 @@ def test_a_stream_is_read_from_any_position(http, warren, stream, publish):
     assert offsets("--from", "last") == [2]
     assert offsets("--from", "1h") == [0, 1, 2]
     assert offsets("--from", "next") == offsets("--from", 99) == offsets("--from", "2999-01-01") == []
-    first = http.get(log(stream, "messages") + "?count=1&truncate=2")["messages"][0]
+    first = http.get(stream_route(stream, "messages") + "?count=1&truncate=2")["messages"][0]
     assert (first["payload"], first["payload_bytes"], first["properties"]) == ("pl", 5, {"content_type": "text/plain"})
     for query in ("offset=-1", "offset=soon", "timestamp=x", "offset=1&timestamp=1", "count=x", "encoding=hex"):
-        assert http.request("GET", log(stream, "messages") + "?" + query)[0] == 400, query
+        assert http.request("GET", stream_route(stream, "messages") + "?" + query)[0] == 400, query
     assert "there is no stream 'nothing'" in warren("stream", "read", "nothing", code=1).stderr
 
 
-def test_stored_offsets_and_truncation(http, warren, stream, publish):
+def test_offsets_can_be_stored_and_a_stream_can_be_truncated(http, warren, stream, publish):
     publish(stream, *numbered(0, 10))
     lines = warren("stream", "offsets", stream, "--consumer", "billing", "--set", 3).stdout.splitlines()
     assert (lines[0], lines[-1].split()) == ("The stream holds offsets 0 to 9.", ["billing", "stored", "3", "6"])
@@ -124,13 +124,13 @@ def test_stored_offsets_and_truncation(http, warren, stream, publish):
     assert http.get(path("stream", "/", stream, "tracking") + "?type=writer") == {"writers": {}}
 
     for mistake in ({"offset": 10**9}, {"timestamp": 2**42}):
-        assert http.request("POST", log(stream, "truncate"), mistake)[0] == 400
+        assert http.request("POST", stream_route(stream, "truncate"), mistake)[0] == 400
     assert warren("stream", "truncate", stream, "--before", 7).stdout.startswith("Removed 7 messages.")
-    assert [one["payload"] for one in http.get(log(stream, "messages"))["messages"]] == ["7", "8", "9"]
-    assert http.get(log(stream, "offsets"))["offsets"] == [{"name": "billing", "offset": 3, "offset_lag": 3}]
+    assert [one["payload"] for one in http.get(stream_route(stream, "messages"))["messages"]] == ["7", "8", "9"]
+    assert http.get(stream_route(stream, "offsets"))["offsets"] == [{"name": "billing", "offset": 3, "offset_lag": 3}]
     warren("stream", "offsets", stream, "--consumer", "billing", "--delete")
-    assert http.get(log(stream, "offsets"))["offsets"] == []
-    assert http.request("POST", log(stream, "truncate"), {})[0] == 400
+    assert http.get(stream_route(stream, "offsets"))["offsets"] == []
+    assert http.request("POST", stream_route(stream, "truncate"), {})[0] == 400
 
 
 def test_a_range_of_the_history_is_replayed(http, warren, archived, queue, exchange, channel, publish):
@@ -158,11 +158,11 @@ def test_a_range_of_the_history_is_replayed(http, warren, archived, queue, excha
     assert channel.queue_declare(bystander, passive=True).method.message_count == 9
 
 
-def test_a_replay_into_a_busy_source_ends(http, archived, connect):
+def test_replay_into_its_own_busy_source_terminates(http, archived, connect):
     publish_in_transaction(connect(), archived, numbered(0, 2500))
     consumer = Consumer(connect().channel(), archived, auto_ack=True)
     consumer.wait(2500)
-    wait_for(lambda: http.get(log(archived, "offsets"))["next_offset"] == 2500)
+    wait_for(lambda: http.get(stream_route(archived, "offsets"))["next_offset"] == 2500)
     step = http.do("POST", path("queues", "/", archived, "replay"), {"next_offset": 0, "dry_run": True})
     while step["left"]:
         step = http.do("POST", path("queues", "/", archived, "replay"), step)
@@ -185,7 +185,7 @@ def test_an_interrupted_replay_resumes_without_duplicates(http, warren, stream, 
     assert is_empty(channel, small)
 
 
-def test_a_replay_that_cannot_work_says_why(warren, stream, archived, queue):
+def test_invalid_replay_reports_the_reason(warren, stream, archived, queue):
     def reason(*arguments, code=1):
         return warren("queue", "replay", *arguments, code=code).stderr
 

@@ -1,4 +1,4 @@
-"""RabbitMQ's routes under /api/stream, and what Warren's own routes make of messages of the stream protocol."""
+"""RabbitMQ's routes under /api/stream, and how Warren's own routes handle messages of the stream protocol."""
 import gzip
 import socket
 import struct

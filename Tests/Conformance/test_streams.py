@@ -23,7 +23,7 @@ def stream(broker, fresh):
 
 @pytest.fixture
 def read(connect):
-    """Starts a consumer on a connection of its own."""
+    """Starts a consumer on its own connection."""
     def consume(name, offset="first", node=0, prefetch=1_000, **arguments):
         channel = connect(node).channel()
         channel.basic_qos(prefetch_count=prefetch)
@@ -60,7 +60,7 @@ def offsets(messages):
 # Declaring
 
 @pytest.mark.parametrize("properties", [{"durable": False}, {"exclusive": True}, {"auto_delete": True}, {"queue": ""}])
-def test_a_stream_is_durable_and_has_a_name(channel, name, properties):
+def test_stream_must_be_durable_and_named(channel, name, properties):
     declaration = {"queue": name, "durable": True, **properties}
     assert outcome(channel.queue_declare, **declaration, arguments=x(queue_type="stream")) == 406
 
@@ -92,7 +92,7 @@ def test_a_redeclaration_compares_the_arguments(channel, stream, argument, value
         channel.queue_declare(name, durable=True, arguments=x(queue_type="stream"))
 
 
-def test_a_queue_without_a_type_does_not_pass_for_a_stream(channel, name):
+def test_untyped_queue_cannot_be_redeclared_as_a_stream(channel, name):
     channel.queue_declare(name, durable=True)
     with refused(406, "inequivalent arg 'x-queue-type'"):
         channel.queue_declare(name, durable=True, arguments=x(queue_type="stream"))
@@ -111,14 +111,14 @@ def test_a_virtual_host_can_make_streams_its_default(http, connect, fresh):
         http.do("DELETE", path("vhosts", vhost))
 
 
-def test_a_policy_can_place_a_stream(warren, http, channel, name, policy):
+def test_policy_sets_the_initial_cluster_size_of_a_stream(warren, http, channel, name, policy):
     policy(name, {"initial-cluster-size": 2}, "streams")
     channel.queue_declare(name, durable=True, arguments=x(queue_type="stream", initial_cluster_size=1))
     assert len(wait_for(lambda: http.get(path("queues", "/", name)).get("members"))) == 2
 
 
 @pytest.mark.parametrize("method", ["basic_get", "queue_purge"])
-def test_nothing_is_taken_out_of_a_stream(channel, stream, method):
+def test_get_and_purge_are_refused_on_a_stream(channel, stream, method):
     with refused(540, "not supported by stream"):
         getattr(channel, method)(stream())
     assert not channel.connection.is_open
@@ -172,7 +172,7 @@ def test_a_timestamp_skips_older_messages(stream, publish, read):
     assert read(name, datetime.datetime.fromtimestamp(second, datetime.UTC)).wait(1)[0].body == b"new"
 
 
-def test_a_delivery_has_the_address_and_the_properties(stream, exchange, publish, read):
+def test_delivery_keeps_its_exchange_routing_key_and_properties(stream, exchange, publish, read):
     name = stream()
     source = exchange("fanout", (name, ""))
     publish("key", b"body", exchange=source, message_id="m", headers={"colour": "red", "x-stream-offset": 99})
@@ -181,14 +181,14 @@ def test_a_delivery_has_the_address_and_the_properties(stream, exchange, publish
     assert message.properties.message_id == "m" and message.headers["colour"] == "red" and offsets([message]) == [0]
 
 
-def test_headers_of_every_type_come_back(warren, stream, publish, read):
+def test_headers_of_every_type_are_preserved(warren, stream, publish, read):
     name = stream()
     headers = {"price": decimal.Decimal("1.5"), "table": {"list": [1, 2]}}
     publish(name, b"", headers=headers)
     assert read(name).wait(1)[0].headers == {**headers, "x-stream-offset": 0}
 
 
-def test_properties_beyond_the_frame_size_come_in_the_body(warren, connect, stream, publish):
+def test_properties_larger_than_frame_max_are_delivered_in_the_body(warren, connect, stream, publish):
     name = stream()
     publish(name, b"before")
     publish(name, b"large", headers={"padding": "p" * 20_000})
@@ -200,7 +200,7 @@ def test_properties_beyond_the_frame_size_come_in_the_body(warren, connect, stre
     assert large.properties.type == "amqp-1.0" and large.body.endswith(b"large") and b"p" * 20_000 in large.body
 
 
-def test_every_settlement_is_credit_and_nothing_comes_again(stream, publish, read):
+def test_every_ack_nack_or_reject_grants_credit_without_redelivery(stream, publish, read):
     name = stream()
     publish(name, *numbered(0, 6))
     consumer = read(name, prefetch=2)
@@ -318,7 +318,7 @@ def test_old_messages_are_removed_within_seconds(warren, broker, stream, publish
     assert offsets(consumer.wait(1)) == [3]
 
 
-def test_a_stream_is_cut_to_its_size_within_seconds(warren, broker, stream, publish, read):
+def test_stream_is_truncated_to_max_length_bytes_within_seconds(warren, broker, stream, publish, read):
     name = stream(max_length_bytes=50_000)
     publish(name, *[bytes(10_000)] * 20)
     wait_for(lambda: broker.count(name) <= 5)
@@ -329,7 +329,7 @@ def test_a_stream_is_cut_to_its_size_within_seconds(warren, broker, stream, publ
 # The history of a quorum queue
 
 @differs("a quorum queue can keep a history", rabbitmq=False, warren=True)
-def test_a_history_has_the_acknowledged_messages(broker, channel, fresh, publish, read, policy, expected):
+def test_queue_history_contains_the_acknowledged_messages(broker, channel, fresh, publish, read, policy, expected):
     if not expected:
         pytest.skip("RabbitMQ refuses the policy")
     name = fresh("queue")
@@ -346,7 +346,7 @@ def test_a_history_has_the_acknowledged_messages(broker, channel, fresh, publish
     assert broker.count(name) == 1 and take(channel, name, 1)[0].body == b"waiting"
 
 
-def test_a_history_outlives_a_policy_that_replaces_its_own(warren, channel, fresh, publish, read, policy):
+def test_queue_history_survives_a_temporary_replacement_of_its_policy(warren, channel, fresh, publish, read, policy):
     name = fresh("queue")
     policy(name, {"history-max-age": "1h"})
     channel.queue_declare(name, durable=True, arguments=x(queue_type="quorum"))
@@ -354,7 +354,7 @@ def test_a_history_outlives_a_policy_that_replaces_its_own(warren, channel, fres
     channel.basic_ack(get(channel, name).tag)
     assert read(name, node=1).wait(1)[0].body == b"kept"
     policy(name, {"max-length": 100})
-    # The count is read at the leader after everything that it has proposed.
+    # The passive declare returns only after the leader has applied everything that it proposed earlier.
     channel.queue_declare(name, passive=True)
     policy(name, {"history-max-age": "1h"})
     assert read(name, node=2).wait(1)[0].body == b"kept"

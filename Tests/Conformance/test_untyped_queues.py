@@ -1,4 +1,4 @@
-"""Queues that are declared without a type: RabbitMQ makes classic queues of them, and their owners expect that."""
+"""Queues that are declared without a type. RabbitMQ creates classic queues, and applications expect that behaviour."""
 import pytest
 from broker import Consumer, differs, get, outcome, path, refused, take, wait_for, x
 from raw import Client
@@ -44,13 +44,13 @@ def test_get_works_with_a_single_active_consumer(channel, http, declare, publish
 
 @differs("an exclusive consumer is accepted with x-single-active-consumer", rabbitmq=403, warren="ok")
 @pytest.mark.parametrize("auto_delete", [False, True])
-def test_an_exclusive_consumer_with_a_single_active_one(channel, declare, auto_delete, expected):
+def test_exclusive_consumer_is_accepted_with_single_active_consumer(channel, declare, auto_delete, expected):
     name = declare(auto_delete=auto_delete, single_active_consumer=True)
     assert outcome(channel.basic_consume, name, lambda *_: None, exclusive=True) == expected
 
 
 @NOT_QUORUM
-def test_unacknowledged_messages_do_not_keep_a_queue_from_being_empty(channel, broker, declare, publish, options):
+def test_delete_if_empty_ignores_unacknowledged_messages(channel, broker, declare, publish, options):
     name = declare(**options)
     publish(name, b"1", b"2")
     get(channel, name)
@@ -62,7 +62,7 @@ def test_unacknowledged_messages_do_not_keep_a_queue_from_being_empty(channel, b
 
 
 @differs("a message can be delayed by a header", rabbitmq="ok", warren=406)
-def test_a_delayed_message_keeps_a_queue_from_being_empty(channel, declare, publish, expected):
+def test_delete_if_empty_counts_delayed_messages(channel, declare, publish, expected):
     name = declare()
     publish(name, b"m", headers={"x-delay": 600_000})
     channel.basic_get(name)
@@ -81,7 +81,7 @@ def test_a_policy_for_classic_queues_applies(channel, declare, publish, policy, 
 
 @pytest.mark.parametrize("scope, more, priority", [
     ("classic_queues", {}, 1), ("classic_queues", {}, -1), ("queues", {"queue-mode": "lazy"}, 1)])
-def test_with_a_policy_for_each_type(broker, declare, publish, policy, scope, more, priority):
+def test_classic_queue_policy_wins_over_a_quorum_queue_policy(broker, declare, publish, policy, scope, more, priority):
     name = declare()
     policy(name, {"max-length": 1, **more}, scope, priority=priority)
     policy(name, {"max-length": 2}, "quorum_queues")
@@ -90,7 +90,7 @@ def test_with_a_policy_for_each_type(broker, declare, publish, policy, scope, mo
 
 
 @differs("policies for quorum queues apply to a queue without a type", rabbitmq=3, warren=2)
-def test_with_only_a_policy_for_quorum_queues(broker, declare, publish, policy, expected):
+def test_quorum_queue_policy_applies_if_no_other_policy_matches(broker, declare, publish, policy, expected):
     name = declare()
     policy(name, {"max-length": 2}, "quorum_queues")
     publish(name, b"1", b"2", b"3")
@@ -98,7 +98,8 @@ def test_with_only_a_policy_for_quorum_queues(broker, declare, publish, policy, 
 
 
 @differs("a queue without a type can be redeclared as a quorum queue", rabbitmq=406, warren="ok")
-def test_a_redeclaration_as_a_quorum_queue(channel, broker, declare, publish, policy, expected):
+def test_redeclaration_as_a_quorum_queue_switches_to_the_quorum_policy(
+        channel, broker, declare, publish, policy, expected):
     name = declare()
     policy(name, {"max-length": 1}, "classic_queues", priority=1)
     policy(name, {"max-length": 2}, "quorum_queues")
@@ -137,7 +138,7 @@ def test_priorities_do_not_change_the_order(channel, declare, publish):
     assert [message.properties.priority for message in take(channel, name, 4)] == [1, 9, None, 3]
 
 
-def test_a_single_active_consumer_does_not_yield(connect, declare, publish):
+def test_single_active_consumer_does_not_yield_to_a_higher_priority(connect, declare, publish):
     name = declare(single_active_consumer=True)
     first = Consumer(connect().channel(), name)
     publish(name, b"1")
@@ -148,7 +149,7 @@ def test_a_single_active_consumer_does_not_yield(connect, declare, publish):
 
 
 @differs("a queue without a type counts redeliveries", rabbitmq={}, warren=x(acquired_count=1, delivery_count=1))
-def test_the_headers_of_a_redelivery(channel, declare, publish, expected):
+def test_redelivery_has_delivery_count_headers(channel, declare, publish, expected):
     name = declare()
     publish(name, b"m")
     channel.basic_reject(get(channel, name).tag)
@@ -156,7 +157,7 @@ def test_the_headers_of_a_redelivery(channel, declare, publish, expected):
 
 
 @pytest.mark.parametrize("end", ["cancel", "channel", "connection", "get"])
-def test_orderly_ends_do_not_use_up_a_delivery_limit(connect, declare, publish, end):
+def test_clean_closes_do_not_use_up_a_delivery_limit(connect, declare, publish, end):
     name = declare()
     publish(name, b"m")
     for _ in range(23):
@@ -174,7 +175,7 @@ def test_orderly_ends_do_not_use_up_a_delivery_limit(connect, declare, publish, 
 
 
 @differs("classic queues accept quorum queue arguments", rabbitmq=0, warren=1)
-def test_orderly_ends_count_towards_a_limit_that_was_set(broker, connect, declare, publish, policy, expected):
+def test_clean_closes_count_towards_an_explicit_delivery_limit(broker, connect, declare, publish, policy, expected):
     name, failed = declare(), declare()
     policy(name, {"delivery-limit": 1, "dead-letter-exchange": "", "dead-letter-routing-key": failed})
     publish(name, b"m")
@@ -194,7 +195,7 @@ def test_without_a_prefetch_count_there_is_no_limit(channel, declare, options):
 
 
 @pytest.mark.parametrize("overflow", ["drop-head", "reject-publish"])
-def test_a_byte_limit_counts_the_backlog(channel, broker, declare, publish, policy, overflow):
+def test_byte_limit_counts_the_existing_backlog(channel, broker, declare, publish, policy, overflow):
     name = declare()
     publish(name, *(bytes([number]) * (500 + 1_000 * (number % 2)) for number in range(30)))
     policy(name, {"max-length-bytes": 10_000, "overflow": overflow})
@@ -207,7 +208,7 @@ def test_a_byte_limit_counts_the_backlog(channel, broker, declare, publish, poli
             publish(name, b"more", b"more")
 
 
-def test_short_messages_are_not_charged_for_a_long_one_that_has_left(channel, broker, declare, publish, policy):
+def test_byte_limit_does_not_count_a_large_message_that_was_consumed(channel, broker, declare, publish, policy):
     name = declare()
     channel.tx_select()
     for body in [bytes(100_000)] + [bytes(10)] * 100:
@@ -232,7 +233,7 @@ def test_a_prefetch_count_can_be_lifted(channel, broker, declare):
     consumer.wait(3_100)
 
 
-def test_policies_of_others_do_not_keep_an_unused_queue(http, declare, policy):
+def test_changes_to_unrelated_policies_do_not_delay_queue_expiry(http, declare, policy):
     name = declare(expires=1_500)
 
     def is_gone():
@@ -246,7 +247,7 @@ def test_policies_of_others_do_not_keep_an_unused_queue(http, declare, policy):
 @pytest.mark.parametrize("scope, definition", [
     ("queues", {"queue-mode": "lazy"}), ("queues", {"max-age": "1h"}), ("queues", {"alternate-exchange": "other"}),
     ("exchanges", {"max-length": 1}), ("classic_queues", {"delivery-limit": 1})])
-def test_a_key_without_an_effect_is_named(http, name, policy, scope, definition, expected):
+def test_policy_warns_about_keys_without_effect(http, name, policy, scope, definition, expected):
     warnings = http.get(policy(name, definition, scope)).get("warnings", [])
     assert any(next(iter(definition)) in warning for warning in warnings) == expected
     assert "warnings" not in http.get(policy(name, {"max-length": 1, "delivery-limit": 1}))

@@ -30,7 +30,7 @@ def test_an_unknown_extension_is_declined(web_stomp):
 
 
 @differs("Pages of other sites cannot open a WebSocket", rabbitmq=101, warren=403)
-def test_a_foreign_origin(web_stomp, expected):
+def test_websocket_from_a_foreign_origin_is_refused(web_stomp, expected):
     try:
         status = web_stomp(origin="https://elsewhere.example").stream.websocket.status
     except WebSocketBadStatusException as refusal:
@@ -39,7 +39,7 @@ def test_a_foreign_origin(web_stomp, expected):
 
 
 @pytest.mark.parametrize("opcode", [ABNF.OPCODE_TEXT, ABNF.OPCODE_BINARY], ids=["text", "binary"])
-def test_either_kind_of_frame_is_answered_with_text(web_stomp, queue, opcode):
+def test_text_and_binary_frames_are_answered_with_text_frames(web_stomp, queue, opcode):
     destination = f"/amq/queue/{queue()}"
     client = web_stomp().login().subscribe(destination)
     client.stream.websocket.send(encode("SEND", body="grüß".encode(), destination=destination), opcode)
@@ -58,7 +58,7 @@ def test_each_stomp_frame_is_one_websocket_message(web_stomp, queue, publish):
 
 
 @differs("A body that is not UTF-8 is sent in a binary WebSocket frame", rabbitmq="invalid text", warren=b"\xff\xfe")
-def test_a_binary_body(web_stomp, queue, publish, expected):
+def test_non_utf8_body_is_delivered_in_a_binary_frame(web_stomp, queue, publish, expected):
     name = queue()
     client = web_stomp().login().subscribe(f"/amq/queue/{name}")
     publish(name, b"\xff\xfe")
@@ -90,13 +90,13 @@ def test_a_ping_between_fragments_is_answered(web_stomp, queue, channel):
     assert get(channel, name).body == "ü".encode()
 
 
-def test_a_large_websocket_frame(web_stomp, queue, channel):
+def test_large_websocket_frame_is_accepted(web_stomp, queue, channel):
     name = queue()
     web_stomp().login().publish(f"/amq/queue/{name}", b"x" * 1_000_000)
     assert get(channel, name).body == b"x" * 1_000_000
 
 
-def test_a_close_frame_is_answered_and_returns_messages(web_stomp, queue, publish, broker):
+def test_close_frame_is_answered_and_requeues_unacknowledged_messages(web_stomp, queue, publish, broker):
     name = queue()
     publish(name, b"x")
     client = web_stomp().login().subscribe(f"/amq/queue/{name}", ack="client")

@@ -18,7 +18,7 @@ from single import own_build
 
 PICTURE = ROOT / "docs/images/local-ui-election.png"
 ATTEMPTS = 10
-# A screenshot takes longer than a vote, so this stops the page's polling as soon as it shows one.
+# A screenshot takes longer than a vote, so this script stops the page's polling as soon as the page shows a vote.
 HOLD_AT_VOTE = """
 window.observer?.disconnect()
 window.outcome = null

@@ -36,7 +36,8 @@ class Contestant:
         return [node.process.pid for node in nodes if node.process]
 
     def suspend(self) -> None:
-        """Warren reclaims and scrubs its log long after a run. The peers would take seconds to recover from a pause."""
+        """Pauses Warren, which reclaims and scrubs its log long after a run. Other brokers recover too slowly for that.
+        """
         if isinstance(self.cluster, WarrenCluster):
             self.is_suspended = True
             for process in self.processes:
@@ -64,7 +65,7 @@ def await_members(cluster: Cluster) -> None:
 
 
 def group(node: Broker) -> int:
-    """Each node runs in its own group, by which the packet filter recognizes its new connections."""
+    """Returns the node's Unix group ID, by which the packet filter recognizes its new connections."""
     return node.peer
 
 

@@ -98,12 +98,12 @@ def connections(application: Application) -> Step:
 def subscribers(application: Application) -> Step:
     channel = application.channel()
 
-    def come_and_go() -> None:
+    def subscribe_and_cancel() -> None:
         queue = channel.queue_declare("", exclusive=True).queue
         channel.queue_bind(queue, "amq.topic", queue)
         channel.basic_cancel(channel.basic_consume(queue, callback=lambda _: None))
 
-    return come_and_go
+    return subscribe_and_cancel
 
 
 def fan_out(application: Application) -> Step:
@@ -127,7 +127,7 @@ def repeat(step: Step, seconds: float) -> tuple[int, float]:
 
 
 @contextlib.contextmanager
-def disks(driver: loads.Driver, case: Case) -> Iterator[None]:
+def slow_disks(driver: loads.Driver, case: Case) -> Iterator[None]:
     with slow_syncs(driver.directory, case.sync_ms) if case.sync_ms else contextlib.nullcontext():
         yield
 
@@ -137,13 +137,13 @@ def measure(driver: loads.Driver, contestant: Contestant, case: Case, is_quorum:
     if case.options not in PROGRAMS:
         # Quorum queues would take ten times as long as the others to drain the same backlog.
         load = replace(case, sync_ms=0, backlog=case.backlog // (8 if is_quorum else 1))
-        with disks(driver, case):
+        with slow_disks(driver, case):
             return loads.measure(driver, contestant, load, "--queue-type", "quorum" if is_quorum else "")
     with contextlib.ExitStack() as stack:
         ports = [node.amqp for node in contestant.cluster.nodes]
         application = Application(ports, {"x-queue-type": "quorum"} if is_quorum else {}, stack)
         step = PROGRAMS[case.options](application)
-        with disks(driver, case):
+        with slow_disks(driver, case):
             early, _ = repeat(step, driver.warmup)
             count, rate = repeat(step, driver.seconds)
         channel = application.channel()

@@ -16,7 +16,7 @@ from .plan import Case
 from .results import Figures, RunFailed
 from .system import background
 
-# Erlang gives up a silent node after at most 75 seconds.
+# Erlang declares a silent node down after at most 75 seconds.
 MAX_OUTAGE = 90
 
 
@@ -42,7 +42,7 @@ def serve(cluster: Cluster, words: list[str], source: TextIO, sink: TextIO) -> N
             print("armed", file=sink, flush=True)
             if source.readline():
                 with fault:
-                    # The probe would take confirms that are already on their way for a recovery.
+                    # Without this pause, the probe would mistake confirms that are already in flight for a recovery.
                     time.sleep(0.5)
                     print("struck", file=sink, flush=True)
                     source.read()

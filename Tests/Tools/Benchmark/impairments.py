@@ -42,7 +42,7 @@ def slow_network(cluster: Cluster, directory: Path, milliseconds: float) -> Iter
 
 
 def partition(cluster: Cluster, node: Broker) -> contextlib.AbstractContextManager[None]:
-    """Drops packets where they arrive, because a sender notices those that its own filter drops."""
+    """Drops packets on arrival, because a sender notices the packets that its own filter drops."""
     rules = [f"-A OUTPUT {between_nodes(cluster)} --syn -m owner --gid-owner {group(node)} -j DROP",
              f"-A INPUT -p tcp -m multiport --ports {node.peer} -j DROP"]
     for here, there in connections(node.process.pid):

@@ -13,7 +13,7 @@ class LavinMQNode(Broker):
         return super().uri(vhost, port, login).replace("127.0.0.1", self.host)
 
     def launch(self) -> None:
-        # The role is read from the log, so it must not show an earlier start.
+        # The role is read from the log, so the log must not contain an earlier start.
         (self.directory / "log").write_text("")
         super().launch()
 

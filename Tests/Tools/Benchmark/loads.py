@@ -24,7 +24,7 @@ from .system import background, counter, trusting
 
 @dataclass(frozen=True)
 class Driver:
-    """What all runs have in common."""
+    """The settings that all runs share."""
 
     warren: Path
     directory: Path
@@ -97,7 +97,7 @@ def quiet_latency(client: ConfirmingClient | nats.Client, queue: str, seconds: f
             latencies += [time.monotonic() - sent for _, sent in client.confirms()]
         elif due < end:
             client.send(client.frames(queue, 0))
-            # A fixed interval could keep in step with the syncs.
+            # A fixed interval could synchronize with the disk syncs, and bias the result.
             due += random.uniform(0.05, 0.15)
         else:
             raise RunFailed("the quiet queue confirmed nothing for 60 s")
@@ -120,7 +120,7 @@ def measure(driver: Driver, contestant: Contestant, case: Case, *further: str) -
         before = counter(processes, "io", "write_bytes")
         load = stack.enter_context(background(*command, *options, *further, output=driver.log))
         if quiet:
-            # The disks are slow only from the first messages on, because declaring queues would take long.
+            # The disks are slowed only after the first messages, because declaring the queues would take too long.
             wait_for(lambda: load.poll() is not None or counter([load.pid], "io", "wchar") > 200_000, 120, "the load")
             with slow_syncs(driver.directory, case.sync_ms):
                 time.sleep(warmup)

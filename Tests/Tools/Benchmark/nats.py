@@ -79,7 +79,7 @@ class NATSCluster(Cluster):
         def is_ready() -> bool:
             with contextlib.suppress(OSError, RunFailed):
                 if all(http_request("GET", f"http://127.0.0.1:{node.http}/healthz")[0] == 200 for node in self.nodes):
-                    # Healthy nodes refuse a stream until they have heard of each other's resources.
+                    # Healthy nodes refuse to create a stream until they know each other's resources.
                     with self.streams(1):
                         return True
             return False

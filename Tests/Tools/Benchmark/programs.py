@@ -59,7 +59,7 @@ def install_peers(root: Path) -> None:
     print(f"Installing RabbitMQ and NATS from Debian {SUITE} into {root}", flush=True)
     draft = root.with_name(root.name + ".incomplete")
     shutil.rmtree(draft, ignore_errors=True)
-    # The namespaces end whatever the packages mount or start.
+    # The namespaces clean up whatever the packages mount or start.
     run("unshare", "--mount", "--pid", "--fork", "--mount-proc", "debootstrap", "--variant=minbase",
         "--force-check-gpg", "--include=rabbitmq-server,nats-server", SUITE, draft, MIRROR, "sid")
     (draft / "etc/hosts").write_text(f"127.0.0.1 localhost {os.uname().nodename}\n")
@@ -88,7 +88,7 @@ def compile_helpers(directory: Path, with_nats: bool) -> None:
 
 @contextlib.contextmanager
 def shared(directory: Path, servers: list[Server]) -> Iterator[None]:
-    """Shows a directory, and later mounts in it, to the servers in other systems. It needs a mount namespace."""
+    """Bind-mounts a directory, with later mounts in it, into the servers' chroots. Needs a mount namespace."""
     run("mount", "--bind", "--make-shared", directory, directory)
     for root in {server.root for server in servers if server.root}:
         for path in ("/proc", "/sys", "/dev", directory):

@@ -42,7 +42,7 @@ class Results:
         return [run for run in self.runs if (run.case, run.broker) == (case, broker)]
 
     def begin(self, planned: Run, resume: bool) -> int:
-        """Forgets the earlier runs of a series, unless it can be resumed. Returns how many remain."""
+        """Discards the earlier runs of a series, unless the series can be resumed. Returns how many runs remain."""
         earlier = self.series(planned.case, planned.broker)
         if resume and all(map(planned.is_like, earlier)):
             return len(earlier)

@@ -1,4 +1,4 @@
-"""Gives the brokers their turns, and records each run."""
+"""Runs each case on the brokers in turn, and records each run."""
 import time
 import traceback
 from dataclasses import dataclass, replace
@@ -23,6 +23,7 @@ class Runner:
     def run(self, cases: dict[Case, list[str]], runs: int, resume: bool) -> None:
         machine = system.describe(self.driver.directory)
         settings = {"seconds": self.driver.seconds, "queues": self.queues}
+        # A run without results for each broker, which the cases copy.
         blank = {broker: Run("", broker, server.version(broker), machine, settings | {"checksum": server.checksum()})
                  for broker, server in self.clusters.servers.items()}
         for case, brokers in cases.items():
@@ -34,7 +35,7 @@ class Runner:
         began = time.monotonic()
         try:
             run.figures = {name: round(value, 3) for name, value in self.take_turn(case, run).items()}
-        except Exception as error:  # Whatever a broker does to a client, the other runs must go on.
+        except Exception as error:  # A failure of one broker must not stop the other runs.
             run.failure = " ".join(str(error).split())[:200] or type(error).__name__
             self.keep_logs(run)
         self.results.add(run)

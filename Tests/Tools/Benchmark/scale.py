@@ -18,7 +18,7 @@ wait_for = waiter(300, pause=0.5)
 
 def measure_idle(contestant: Contestant, queues: list[str], rest: float) -> Figures:
     processes = contestant.processes
-    # A node first releases the memory of its start.
+    # Wait until the nodes have released the memory that they used at startup.
     time.sleep(max(10, rest))
     empty, began = counter(processes, "status", "VmRSS"), time.monotonic()
     declare_all([node.amqp for node in contestant.cluster.nodes], queues)

@@ -63,7 +63,7 @@ def connections(process: int) -> list[tuple[int, int]]:
 
 
 def await_rest(processes: list[int], directory: Path) -> None:
-    """Waits up to 20 s until the brokers have done the work that a run left behind, and flushes what they wrote."""
+    """Waits up to 20 s until the brokers have finished the work left over from a run, and then syncs their files."""
     for _ in range(100):
         before = cpu_seconds(processes)
         time.sleep(0.2)
@@ -84,7 +84,7 @@ def background(*words: object, output: Path) -> Iterator[subprocess.Popen[bytes]
 
 @contextlib.contextmanager
 def trusting(authority: Path) -> Iterator[None]:
-    """`warren bench` trusts only the system's authorities. This replaces them within the mount namespace."""
+    """Replaces the system's CA bundle within the mount namespace, because `warren bench` trusts only that bundle."""
     bundle = "/etc/ssl/certs/ca-certificates.crt"
     run("mount", "--bind", authority, bundle)
     try:

@@ -8,7 +8,7 @@ from .plan import BROKERS, SECTIONS, Row, Section
 from .results import Results, Run, RunFailed
 
 MARKED = re.compile(r"(?s)(<!-- benchmark: ([\w-]+) -->\n).*?(<!-- end -->)")
-# Two brokers that both keep up with a fixed rate differ by this much.
+# Results within this ratio are a tie. Two brokers that both keep up with a fixed rate differ by this much.
 TIE = 0.98
 
 
@@ -26,7 +26,7 @@ def digits(found: list[float]) -> int:
     return 3 if len(found) > 1 and min(found) >= TIE * max(found) else 2
 
 
-def middle(found: list[float]) -> str:
+def formatted_median(found: list[float]) -> str:
     return number(median(found), digits(found))
 
 
@@ -34,7 +34,7 @@ def cell(row: Row, runs: list[Run]) -> str:
     parts = []
     if found := values(row, runs):
         low, high = number(min(found), digits(found)), number(max(found), digits(found))
-        parts.append(middle(found) + (f" ({low}–{high})" if low != high else ""))
+        parts.append(formatted_median(found) + (f" ({low}–{high})" if low != high else ""))
     if failed := sum(bool(run.failure) for run in runs):
         parts.append(f"{failed} of {len(runs)} failed")
     if missing := len(runs) - len(found) - failed:
@@ -62,7 +62,7 @@ def verdict(factor: float | None) -> str:
     return "tie" if TIE <= factor <= 1 / TIE else f"{number(round(factor) if factor >= 3 else factor, 2)}×"
 
 
-def line(row: Row, brokers: list[str], results: Results) -> list[str]:
+def row_cells(row: Row, brokers: list[str], results: Results) -> list[str]:
     cells = [row.title]
     for broker in brokers:
         text = cell(row, results.series(row.case.name, broker)) if broker in row.case.brokers else "–"
@@ -97,7 +97,7 @@ def table(section: Section, results: Results, stated: str = "") -> str:
     brokers = list(dict.fromkeys(run.broker for run in runs))
     head = ["Median (range)", *(BROKERS[broker] for broker in brokers)]
     head += ["Lead over RabbitMQ"] if "rabbitmq" in brokers else []
-    lines = [head, ["---"] * len(head), *(line(row, brokers, results) for row in section.rows)]
+    lines = [head, ["---"] * len(head), *(row_cells(row, brokers, results) for row in section.rows)]
     failures = distinct((f"- `{run.case}` failed on {BROKERS[run.broker]}: {html.escape(run.failure, quote=False)}"
                          for run in runs if run.failure), "\n")
     text = "\n".join(f"| {' | '.join(cells)} |" for cells in lines)
@@ -105,9 +105,9 @@ def table(section: Section, results: Results, stated: str = "") -> str:
 
 
 def behind(results: Results, published: str = "") -> str:
-    """Lists the rows in which a peer beats Warren, and keeps the published ones that were not measured again.
+    """Lists the rows in which another broker beats Warren, and keeps the published rows that were not remeasured.
 
-    Empty if no peer has been compared.
+    Returns an empty string if no other broker has been compared.
     """
     rows = [(section.title, row, [broker for broker in section.brokers if broker not in ("warren", "other")])
             for name, section in SECTIONS.items() if name != "headline" for row in section.rows]
@@ -118,7 +118,7 @@ def behind(results: Results, published: str = "") -> str:
         if not any(lead(row, peer, results) for peer in peers):
             lines += [old for old in published.splitlines() if old.startswith(f"| {title} | {row.title} |")]
         elif ahead := [peer for peer in peers if is_behind(row, peer, results)]:
-            own, *others = (middle(values(row, results.series(row.case.name, broker))) + row.unit
+            own, *others = (formatted_median(values(row, results.series(row.case.name, broker))) + row.unit
                             for broker in ("warren", *ahead))
             better = "; ".join(f"{BROKERS[peer]}: {figure}" for peer, figure in zip(ahead, others, strict=True))
             lines.append(f"| {title} | {row.title} | {own} | {better} |")

@@ -18,7 +18,7 @@ from .process_tests import ProcessTests
 from .report import Report, print_list
 from .simulation import PlantedBug, Simulation, record_seeds
 
-# However slow the machine, the tests outside the gate get this many seconds, so that they still take turns.
+# However slow the machine is, the jobs outside the gate get this many seconds, so that each runs eventually.
 LEAST_SECONDS_AFTER_GATE = 300
 
 
@@ -28,7 +28,7 @@ def build_failed() -> NoReturn:
 
 
 def prepare(options: Options, report: Report) -> None:
-    """The build leaves a processor idle now and then, which the checks of formats use."""
+    """Runs the format and lint checks during the build, which leaves a processor idle now and then."""
     checks: list[Job] = []
     if "unit" in options.parts and options.stage != "rest":
         checks = [Job("format", "swift format lint --strict --recursive Package.swift Sources Tests".split(),
@@ -47,7 +47,7 @@ def prepare(options: Options, report: Report) -> None:
 
 
 def unit_jobs(options: Options, targets: list[str]) -> list[Job]:
-    """Each runs one test at a time, so that the reported times are the tests' own."""
+    """Each job runs one test at a time, so that the reported times are accurate."""
     tests = [str(options.built / "warrenPackageTests.xctest"), "--testing-library", "swift-testing", "--no-parallel"]
     return [UnitTests(f"unit-{target}", [*tests, "--filter", rf"^{target}\."]) for target in targets]
 
@@ -62,15 +62,16 @@ def unit_targets(options: Options) -> list[str]:
 
 
 def computing_jobs(options: Options) -> list[Job]:
-    """The costs cannot be divided among processors, so they go first."""
+    """Returns the CPU-bound jobs. The cost jobs cannot be split among processors, so they go first."""
     # Other tests run at the same time, so only a gross stall counts.
     growth = Script("growth", "Tests/cost --growth --turn-limit 500".split(), shows=" times the instructions")
     costs: list[Job] = [Script("cost", ["Tests/cost"], shows=" a message"), growth] if "cost" in options.parts else []
     return costs + (Simulation(options).jobs() if "simulation" in options.parts else [])
 
 
-def beside(processes: list[ProcessTests], computing: list[Job]) -> list[Job]:
-    """The computing jobs read no wall clock, so they use the time in which the tests with real processes wait."""
+def with_computing_jobs(processes: list[ProcessTests], computing: list[Job]) -> list[Job]:
+    """Appends the CPU-bound jobs at idle priority. They read no wall clock, so they can run while process tests wait.
+    """
     for job in computing:
         job.is_idle = bool(processes)
     return [*processes, *computing]
@@ -102,7 +103,7 @@ def run_core(options: Options, report: Report) -> None:
     with local_load_paused(options):
         prepare(options, report)
         computing = unit_jobs(options, core.UNIT_TESTS) + Simulation(options).jobs()
-        jobs = beside(process_tests.core_jobs(options), computing)
+        jobs = with_computing_jobs(process_tests.core_jobs(options), computing)
         if is_ci():
             limit_time(jobs)
         with report.stage(f"testing the core of a {output_of(shell('built_kind'))} build"):
@@ -113,7 +114,7 @@ def run_core(options: Options, report: Report) -> None:
 def run_parts(options: Options, report: Report) -> None:
     unit = unit_jobs(options, unit_targets(options))
     named, processes = process_tests.named_jobs(options), process_tests.suite_jobs(options)
-    jobs = beside(processes, computing_jobs(options))
+    jobs = with_computing_jobs(processes, computing_jobs(options))
     count = 0 if not processes else options.lanes if process_tests.has_namespaces() else 1
     others: list[Job] = []
     if options.minutes is not None:

@@ -10,8 +10,8 @@ from pathlib import Path
 
 from .options import ROOT
 
-# Linux divides the processors among sessions first, and each node has its own. To yield to the nodes, a command
-# therefore lowers the priority of its session as well as its own. Without root, Linux allows that ten times a second.
+# Linux divides the processors among sessions first, and each node has its own session. To yield to the nodes, a command
+# therefore also lowers the priority of its session. Without root, Linux allows that ten times a second.
 WHEN_IDLE = ["sh", "-c", """{
     for _ in 1 2 3 4 5 6 7 8; do
         [ -w /proc/self/autogroup ] && ! echo 19 >/proc/self/autogroup || break
@@ -20,9 +20,9 @@ WHEN_IDLE = ["sh", "-c", """{
     chrt --idle --pid 0 $$ || renice -n 19 -p $$
 } >/dev/null 2>&1; exec "$@"
 """, "-"]
-# After the first signal, pytest shows where it was and stops the nodes of its fixtures. If those hang, the second still
-# lets with-cluster stop its cluster. Each has so many seconds.
-ENDING = [(signal.SIGINT, 10), (signal.SIGTERM, 60), (signal.SIGKILL, 0)]
+# The signals that stop a job, each with the seconds to wait afterwards. After SIGINT, pytest shows where it was and
+# stops the nodes of its fixtures. If those hang, SIGTERM still lets with-cluster stop its cluster.
+STOP_SIGNALS = [(signal.SIGINT, 10), (signal.SIGTERM, 60), (signal.SIGKILL, 0)]
 
 _lock = threading.Lock()
 _running: set[subprocess.Popen[bytes]] = set()
@@ -69,7 +69,7 @@ def execute(command: list[str], log: Path, env: dict[str, str], limit: float | N
 
 
 def interrupt(processes: list[subprocess.Popen[bytes]]) -> None:
-    for number, seconds in ENDING:
+    for number, seconds in STOP_SIGNALS:
         deadline = time.monotonic() + seconds
         for process in processes:
             with contextlib.suppress(ProcessLookupError):
@@ -90,5 +90,5 @@ def stop_all() -> None:
 
 
 def git(*arguments: str) -> str:
-    """Empty if Git cannot tell, as for sources from an archive."""
+    """Returns Git's output, which is empty if Git fails, as it does for sources from an archive."""
     return subprocess.run(["git", "-C", ROOT, *arguments], capture_output=True, text=True).stdout.strip()

@@ -1,4 +1,4 @@
-"""A job is one command with one log. Its kind says how to read the log."""
+"""A job is one command with one log. Its subclass determines how the log is parsed."""
 import os
 import re
 from dataclasses import dataclass, field
@@ -18,7 +18,7 @@ def is_ci() -> bool:
 class Failure:
     name: str
     again: "Job | None" = None
-    """Repeats it alone, if a second run can tell more."""
+    """The job that repeats the failed test alone, if a second run can reveal more."""
     details: list[str] = field(default_factory=list)
 
 
@@ -31,7 +31,7 @@ class Outcome:
     """The lines of the log that are worth printing."""
 
     def refuse_skips(self, report: Path) -> None:
-        """In continuous integration, a missing tool must not turn tests off unnoticed."""
+        """In continuous integration, fails unlisted skips, so that a missing tool cannot disable tests unnoticed."""
         for name in skips.unlisted(report) if is_ci() else []:
             self.failures.append(Failure(name, details=["skipped, but not listed in Tests/Tools/allowed-skips.txt"]))
 
@@ -43,12 +43,12 @@ class Job:
     command: list[str]
     env: dict[str, str] = field(default_factory=dict)
     seconds: float = 10
-    """How long it is expected to take."""
+    """The expected duration."""
     needs_lane: bool = False
     ports: str = ""
-    """Names the ports of the machine that it uses. No two jobs use them at once."""
+    """Identifies the host ports that the job uses. Jobs with the same value never run at the same time."""
     is_idle: bool = False
-    """It only gets the processor time that nothing else wants."""
+    """Whether the job gets only idle processor time."""
     limit: float | None = None
 
     @property
@@ -76,7 +76,7 @@ class Job:
 
 @dataclass
 class Script(Job):
-    """A script of Tests/, which closes with its counts."""
+    """A script in Tests/ whose last line has its counts of passed and failed checks."""
     shows: str = "^$"
 
     def run(self) -> Outcome:
@@ -100,8 +100,8 @@ class UnitTests(Job):
         again = UnitTests(f"{self.name}-alone", self.command, self.env)
         outcome.failures = [Failure(f"{self.name}: {name}", again) for name in names]
         if names:
-            complaint = re.compile(" recorded an issue | failed after |Fatal error|error:|[A-Z]+: .*Sanitizer")
-            outcome.shown = list(filter(complaint.search, text.splitlines()))[:40] or text.splitlines()[-40:]
+            error_line = re.compile(" recorded an issue | failed after |Fatal error|error:|[A-Z]+: .*Sanitizer")
+            outcome.shown = list(filter(error_line.search, text.splitlines()))[:40] or text.splitlines()[-40:]
         outcome.refuse_skips(self.log)
         return outcome
 

@@ -1,7 +1,7 @@
-"""Runs jobs side by side, in the order given.
+"""Runs jobs concurrently, in the order given.
 
-A lane runs one cluster at a time. Its tests mostly wait, so a machine has more lanes than processors. Beside the lanes,
-one worker for each processor runs the jobs that only compute.
+A lane runs one cluster at a time. Its tests mostly wait, so a machine has more lanes than processors. In addition, one
+worker for each processor runs the CPU-bound jobs.
 """
 import os
 import time
@@ -33,7 +33,7 @@ def run(jobs: list[Job], lanes: int, finished: Callable[[Turn], None], *, deadli
     pool = ThreadPoolExecutor(len(free))
 
     def may_start(job: Job, worker: str) -> bool:
-        # The first job needs no time, so that even the longest has its turn.
+        # The first job ignores the deadline, so that even the longest job runs eventually.
         has_time = job is jobs[0] or time.monotonic() + job.seconds <= deadline
         has_ports = not job.ports or all(turn.job.ports != job.ports for turn in running.values())
         return has_time and has_ports and (worker.startswith("lane") or not job.needs_lane)

@@ -90,8 +90,8 @@ def parse(arguments: list[str]) -> Options:
     return options
 
 
-def number(text: str, pattern: str, complaint: str) -> int:
-    return int(text) if re.fullmatch(pattern, text) else die(complaint)
+def number(text: str, pattern: str, error_message: str) -> int:
+    return int(text) if re.fullmatch(pattern, text) else die(error_message)
 
 
 def check(options: Options) -> None:

@@ -12,7 +12,7 @@ from .options import ROOT, SUITES, Options
 
 
 def needs_tools_of(suite: str, options: Options) -> bool:
-    """The suite is wanted, or one of its files that needs more than those of the core do."""
+    """Whether the whole suite is selected, or one of its files that needs more tools than the core tests do."""
     files = (file.partition("::")[0] for file in options.files)
     return suite in options.parts or any(
         file.startswith(f"Tests/{suite.capitalize()}/") and file not in core.FILES for file in files)
@@ -23,7 +23,7 @@ def needs_all_clients(options: Options) -> bool:
 
 
 def install_tools(options: Options) -> None:
-    """All of them before the build: one may bring a newer library, whose headers must not change under the compiler."""
+    """Installs all tools before the build, because one may upgrade a library whose headers the compiler is reading."""
     release, is_root, long = Path("/etc/os-release").read_text().splitlines(), os.getuid() == 0, options.long
     clients, chaos = needs_tools_of("clients", options), needs_tools_of("chaos", options)
     containers = clients and long and is_root and "VERSION_CODENAME=bookworm" in release
@@ -58,7 +58,7 @@ def install_tools(options: Options) -> None:
     steps = [
         (True, shell("install_packages", *(name for wanted, names in packages if wanted for name in names.split()))),
         (containers, ["Tests/make-base-image"]),
-        # The lanes have no network to download these peers.
+        # The lanes have no network, so these brokers are downloaded now.
         (clients and has_apt and not os.environ.get("WARREN_RABBITMQ_SERVER"), ["Tests/unpack-rabbitmq"]),
         (clients and has_apt, ["Tests/unpack-mosquitto"])]
     for wanted, command in steps:
@@ -77,7 +77,7 @@ def python_installation(options: Options) -> list[str] | None:
 
 
 def has_tests(options: Options, targets: str) -> bool:
-    """The executables are up to date, and the unit tests were built with these targets or with all."""
+    """Whether the executables are up to date, and the unit tests were built with these targets or with all."""
     tests, mark = options.built / "warrenPackageTests.xctest", options.built / "warrenPackageTests.xctest.checked"
     tools = (f"Tests/Tools/{name}" for name in ["ClientExample", "CostDriver", "FuzzTargets", "TestSeeds"])
     return (mark.exists() and mark.read_text().strip() in ["all", targets]

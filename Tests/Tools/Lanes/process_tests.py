@@ -16,7 +16,7 @@ from .options import ROOT, SUITES, Options
 # This suite runs its cases in parallel by itself and writes one table of results, so it is one job.
 CONFORMANCE = "Tests/Conformance"
 SEVERAL_THREADS = {"WARREN_EVENT_LOOPS": "3", "WARREN_SHARDS": "2"}
-# Gives a command ports, a packet filter and mounts of its own.
+# Runs a command with its own ports, packet filter and mounts.
 IN_NAMESPACES = ["unshare", "--net", "--mount", "bash", "-c", 'ip link set lo up && exec "$@"', "-"]
 
 
@@ -29,7 +29,7 @@ def has_namespaces() -> bool:
 class ProcessTests(Job):
     paths: list[str] = field(default_factory=list)
     extra: list[str] = field(default_factory=list)
-    """Options of pytest that do not suit a single test."""
+    """Options of pytest that are left out when a single test is repeated."""
     is_named: bool = False
     """The user has asked for these paths, so it is a failure if they select no test."""
 
@@ -41,7 +41,7 @@ class ProcessTests(Job):
         cluster, kept = ROOT / ".build" / f"cluster-{self.name}", LOGS / "failed" / self.name
         self.env["WARREN_CLUSTER_DIR"] = str(cluster)
         self.report.unlink(missing_ok=True)
-        # Without the =, pytest takes an existing path for one of tests, and does not find Tests/pytest.ini.
+        # Without the `=`, pytest mistakes an existing path for a test path, and does not find Tests/pytest.ini.
         status = self.execute([
             *([] if self.ports else IN_NAMESPACES), "Tests/Tools/Lanes/with-cluster", f"{self.log}-cluster",
             *self.command, *self.paths, *self.extra, f"--junitxml={self.report}", f"--keep-logs={kept}"])
@@ -90,7 +90,7 @@ class ProcessTests(Job):
         return replace(self, name=f"{self.name}-alone", env=dict(self.env), paths=paths, extra=[], is_named=True)
 
     def measured_seconds(self) -> float:
-        """What its tests took, without the start of the cluster and of pytest."""
+        """The duration of the job's tests, without the start of the cluster and of pytest."""
         return float(ElementTree.parse(self.report).getroot()[0].get("time", 0))
 
     def finished_so_far(self) -> int:
@@ -98,9 +98,9 @@ class ProcessTests(Job):
 
 
 def threads_for(path: str) -> dict[str, str]:
-    """The conformance suite and three files in five run on nodes with several event loops and shards, as servers have.
+    """Runs the conformance suite and three files in five with several event loops and shards, as in production.
 
-    The file's name decides, so that a repetition meets the same nodes. The user's own variables take precedence.
+    The file's name decides, so that a repeated run gets the same settings. The user's own variables take precedence.
     """
     is_several = path.startswith(CONFORMANCE) or zlib.crc32(path.partition("::")[0].encode()) % 5 < 3
     is_chosen = any(name in os.environ for name in SEVERAL_THREADS)
@@ -128,7 +128,7 @@ def files_of(suite: str) -> list[str]:
 
 
 def record_name(job: ProcessTests) -> str:
-    """Its name in the file `durations`."""
+    """The job's name in the file `durations`."""
     return CONFORMANCE if job.paths[0].startswith(CONFORMANCE) else job.paths[0]
 
 

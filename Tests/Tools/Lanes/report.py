@@ -1,4 +1,4 @@
-"""What a run prints: each job when it ends, and at the close the times, the failures and the counts."""
+"""The output of a run: a line for each finished job, and finally the times, the failures and the counts."""
 import contextlib
 import re
 import textwrap
@@ -11,7 +11,7 @@ from .lanes import Turn
 from .options import ROOT
 from .process_tests import ProcessTests
 
-# A fault that fails many tests is explained by the first few.
+# Only this many failures are repeated, because the first few explain a fault that fails many tests.
 REPEATED_FAILURES = 3
 SECONDS_TO_REPEAT = 240
 
@@ -61,7 +61,7 @@ class Report:
         return [(turn, failure) for turn in self.turns for failure in turn.outcome.failures]
 
     def repeat_failures(self) -> None:
-        """Tells a fault from a test that depends on load or on its predecessors. The failure counts either way."""
+        """Repeats failures alone, to reveal tests that depend on load or on earlier tests. The failure still counts."""
         first = {}
         for turn, failure in self.failures():
             if failure.again:

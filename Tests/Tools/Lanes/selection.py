@@ -1,4 +1,4 @@
-"""Which tests a run with `--minutes` takes: the gate, then those whose subject has changed, then the others."""
+"""Selects the jobs of a run with `--minutes`: the gate, then the jobs whose subject has changed, then the others."""
 import functools
 import hashlib
 import os
@@ -14,14 +14,14 @@ from .process_tests import ProcessTests
 from .simulation import PlantedBug
 
 # The gate always runs. It has the unit tests, the costs, the seeds, scenarios and models, the files that take at most
-# so many seconds, and these jobs, which guard confirmed messages and stored data.
+# GATE_SECONDS, and the jobs in GATE, which guard confirmed messages and stored data.
 GATE_SECONDS = 12
 GATE = """
     conformance-* clients-contract clients-confirmed_messages clients-mqtt clients-shovels chaos-chaos chaos-recovery
     chaos-rejoin chaos-exactly_once chaos-epochs chaos-stored_data chaos-pauses chaos-restores chaos-identity
     chaos-disks chaos-backup chaos-network chaos-replica_changes chaos-shards chaos-event_loops""".split()
 
-# Patterns of files, and of the jobs that are about them.
+# Maps patterns of source files, the subjects, to patterns of the jobs that test them.
 SUBJECTS = {
     "Sources/Server/CConsoleFiles/* Sources/Server/History/*": "*-console* *-local_ui_* *-browsers *-history",
     "Sources/Clients/LocalCluster/* Sources/Programs/warren/Local/* Chaos/* Cluster/local.sh":
@@ -77,7 +77,7 @@ def current_change() -> Change:
     since = os.environ.get("CHANGED_SINCE")
     if not (base := since and git("rev-parse", "--verify", "--quiet", f"{since}^{{commit}}")):
         if since:
-            # A first or forced push names one that the clone lacks.
+            # After a first or forced push, CHANGED_SINCE names a commit that the clone lacks.
             print(f"CHANGED_SINCE={since} is not a commit, so the last {RECENT_HOURS} hours count as changed")
         time = int(git("log", "-1", "--format=%ct")) - RECENT_HOURS * 3600
         base = git("rev-list", "-1", "--first-parent", f"--before=@{time}", "HEAD") or commit
@@ -103,18 +103,18 @@ def ranked(jobs: list[Job], change: Change) -> tuple[list[Job], list[Job]]:
         pattern for sources, tests in SUBJECTS.items() if any(matches(file, sources.split()) for file in change.files)
         for pattern in tests.split()]
 
-    def place(job: Job) -> tuple[int, bytes]:
+    def sort_key(job: Job) -> tuple[int, bytes]:
         files = job.paths if isinstance(job, ProcessTests) else []
         is_affected = matches(job.name, patterns) or any(imported(file) & set(change.files) for file in files)
         rank = 0 if set(files) & set(change.files) else 1 if is_affected else 2
         return rank, hashlib.sha256((change.commit + job.name).encode()).digest()
 
-    places = sorted(((place(job), job) for job in jobs), key=lambda pair: pair[0])
-    return [job for (rank, _), job in places if rank < 2], [job for (rank, _), job in places if rank == 2]
+    keyed = sorted(((sort_key(job), job) for job in jobs), key=lambda pair: pair[0])
+    return [job for (rank, _), job in keyed if rank < 2], [job for (rank, _), job in keyed if rank == 2]
 
 
 def merged(changed: list[Job], others: list[Job]) -> list[Job]:
-    """Every fourth place goes to one of the others, which a series of large changes would otherwise keep waiting."""
+    """Interleaves one of `others` with every three of `changed`, so that large changes cannot starve the others."""
     order: list[Job] = []
     for number, job in enumerate(others):
         order += [job, *changed[3 * number:3 * number + 3]]

@@ -24,13 +24,13 @@ CLUSTERS = [("5..9", 2, 300, ""), ("9", 1, 12, "--shards 3"), ("31", 1, 100, "")
 
 @dataclass
 class PlantedBug(Job):
-    """One of 300 seeds has to break the invariant that belongs to the bug."""
+    """Passes if one of 300 seeds violates the invariant that the planted bug should break."""
     bug: str = ""
     known_seed: str | None = None
     is_late: bool = False
 
     def run(self) -> Outcome:
-        # The seed on record goes first, and briefly, because some invariants are checked only at the end.
+        # The recorded seed runs first, briefly and then longer, because some invariants are checked only at the end.
         shortcuts = [] if self.is_late else [f"--seed {self.known_seed or 1} --for 8s"]
         shortcuts += [f"--seed {self.known_seed} --for 60s"] if self.known_seed else []
         if any(self.execute(self.command + shortcut.split()) == 0 for shortcut in shortcuts):
@@ -38,8 +38,8 @@ class PlantedBug(Job):
         self.command = self.command + "--seeds 1..300 --for 60s".split()
         if self.execute(self.command) != 0:
             return self.failed(5)
-        is_news = self.known_seed or self.catching_seed() > 3
-        return Outcome(1, shown=[f"for {PLANTED_SEEDS.name}: {self.bug} {self.catching_seed()}"] if is_news else [])
+        is_new_seed = self.known_seed or self.catching_seed() > 3
+        return Outcome(1, shown=[f"for {PLANTED_SEEDS.name}: {self.bug} {self.catching_seed()}"] if is_new_seed else [])
 
     def catching_seed(self) -> int:
         return int(re.findall(r"(?m)^seed (\d+) caught", self.text())[0])
@@ -64,7 +64,7 @@ class Simulation:
     def jobs(self) -> list[Job]:
         options = self.options
         if options.stage == "core" or (options.debug and not options.long):
-            # As much as suits a build that is not optimized.
+            # A small set, because the build may be unoptimized.
             return [self.seeds("seeds", f"--seeds {options.seeds or core.SEEDS} --for 8s"), *self.planted([core.BUG])]
         jobs = list(self.plain_seeds())
         if not options.seeds:
