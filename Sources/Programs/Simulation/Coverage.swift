@@ -1,8 +1,6 @@
 /// A rare situation that simulations are meant to reach.
 package enum CoveragePoint: String, CaseIterable, Sendable {
-    /// Power failed and took sectors that were not synced.
     case unsyncedSectors = "power losses with unsynced sectors"
-    /// Power failed and took changes of the directory that were not synced.
     case directoryChanges = "power losses with unsynced directory changes"
     case tornTail = "torn tails cut"
     case damagedRecords = "starts that found damaged records"
@@ -175,10 +173,9 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case overtakenReservation = "messages overtaken while they were reserved for a fast worker"
     case workerWithoutLookahead = "fast workers that were lost in a queue that does not deliver ahead"
     case abandonedCommit = "commits that completed after their client had left"
-    // Known faults, which the checks let pass. The module's documentation describes them.
 }
 
-/// How often rare paths were reached.
+/// Counts how often each coverage point was reached.
 package struct Coverage: Sendable {
     private var counts: [CoveragePoint: UInt64] = [:]
 
@@ -195,7 +192,6 @@ package struct Coverage: Sendable {
     }
 }
 
-/// How often some events happened, for the result of a run.
 struct EventTotals {
     var operations: UInt64 = 0
     var crashes: UInt64 = 0

@@ -2,9 +2,8 @@ import Primitives
 import Replication
 import Topology
 
-// The final phase: the conditions that must hold soon after the faults end.
+// The final phase ends all faults, and then requires that the cluster recovers, drains its queues and converges.
 extension Simulation {
-    /// No more faults: everything must recover, drain and agree.
     func finish() {
         hasFaults = false
         network.healAll()
@@ -27,19 +26,19 @@ extension Simulation {
         let healed = now
         reach("every group has a leader in time", within: .seconds(2) + idlePassTime) { leaderlessGroup }
         // A node that changes its data directory twice in a row needs two or three seconds to get the metadata that
-        // records its new process.
+        // records its new incarnation.
         reach("queues of one node alone are served or gone", within: .seconds(5)) { unserved }
         cluster.grow(by: plan.nodes - size)
-        // The metadata's group waits for the queues before it goes on without a disk that may come back.
+        // The metadata group waits for the queues before it gives up an unmounted disk that may return.
         let timeout = Interval.seconds(plan.disks.away == nil ? 10 : 20)
-        // A cluster that chooses its voters changes one of them every three seconds.
+        // A cluster with metadata learners changes one voter every three seconds.
         reach("every member votes in time", within: timeout + .seconds(plan.layout.isChosen ? 20 : 0)) { voteless }
         reach("the upgrade completes", within: .seconds(10)) { cluster.releases.unfinishedUpgrade }
         try? LastingOutages(script: Script(simulation: self)).endureAny()
         try? LastingCuts(script: Script(simulation: self)).endureAny()
         reach("blocked dead letters delay no others", within: .seconds(30)) { FailingServices.delayedLetter(self) }
         isDraining = true
-        // An abandoned move keeps its messages for a minute.
+        // An abandoned move keeps its messages reserved for a minute.
         let drainTime = Interval.seconds(options.hasSingleMessages ? 150 : options.hasWorkQueues ? 90 : 30)
         reach("all queues drain, and every request is answered", within: drainTime) { undrained }
         transactions?.finish()
@@ -54,7 +53,7 @@ extension Simulation {
             if failure == nil { shovels.checker.account() }
         }
         mqtt?.finish()
-        // The search for a seed that catches a planted bug should not pay for this long wait.
+        // Runs with a planted bug skip this long wait, so that the search for a catching seed is fast.
         if plant == nil || options.scenario != nil {
             reach("every queue is at its preferred leader", within: .seconds(60)) { misplacedQueue }
         }
@@ -85,7 +84,7 @@ extension Simulation {
         }
     }
 
-    /// How much later idle replicas learn of an event in a run with a tiny `sweepLimit`.
+    /// The extra time that idle replicas need to learn of an event, in a run with a tiny `sweepLimit`.
     var idlePassTime: Interval {
         guard plan.shard.sweepLimit < ShardConfiguration().sweepLimit else { return .zero }
         return plan.shard.sweepInterval * UInt64(expectedGroups.count)
@@ -105,7 +104,7 @@ extension Simulation {
         return nil
     }
 
-    /// A queue that its preferred leader does not serve, unless damage has cost that replica its vote.
+    /// Describes a queue that its preferred leader does not lead, unless that replica has lost its vote to damage.
     var misplacedQueue: String? {
         for queue in checker.topology.groups where !queue.isTransient {
             guard let preferred = nodes.first(where: { $0 == queue.preferredLeader }) else { continue }
@@ -163,7 +162,7 @@ extension Simulation {
     }
 
     /// Whether the metadata group can never retire a node's previous disk, because it waits for queue replicas that
-    /// have lost their votes on the current one.
+    /// have lost their votes on the current disk.
     private func isHeldUp(_ process: SimulatedProcess) -> Bool {
         process.shard.readiness.votelessReplicas > 0
             && checker.topology.returningStores.contains { checker.topology.owner(of: $0.store) == process.node }

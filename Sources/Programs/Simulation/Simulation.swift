@@ -2,14 +2,13 @@ import LogStore
 import Primitives
 import Replication
 
-/// The leaders that are still to be hit in this series, and the earliest start of the next series.
 private struct LeaderHunt {
     var leadersLeft: UInt64 = 0
     var next = Instant.zero
 }
 
-/// One run of a virtual cluster of 3 to 31 nodes: production's replication, node logs, queues and queue clients
-/// under load, on a virtual clock, network and disks, with faults, watched at every step.
+/// One run of a virtual cluster of 3 to 31 nodes. It runs the production code under load and faults, on a virtual
+/// clock, network and disks, and checks the invariants after every step.
 ///
 /// Everything happens on the calling thread, in an order that the seed decides.
 package final class Simulation {
@@ -29,7 +28,7 @@ package final class Simulation {
     private(set) var failure: SimulationFailure?
     var totals = EventTotals()
     var coverage = Coverage()
-    /// The node whose disk is being damaged, or is away, lost or put back.
+    /// The only node whose disk may currently be damaged, unmounted, lost or rolled back.
     var damagedNode = NodeID(1)
     /// The end of each node's latest fault.
     private var disturbances: [NodeID: Instant] = [:]
@@ -39,7 +38,6 @@ package final class Simulation {
     var keptDown: Set<NodeID> = []
     /// No fault begins before this moment.
     var faultsPausedUntil = Instant.zero
-    /// The clients that move to another node when theirs dies.
     private(set) var reconnectingClients: [ReconnectingClient] = []
     /// The optional workloads, each nil unless the run's options ask for it.
     private(set) var streams: StreamWorkload?
@@ -56,7 +54,7 @@ package final class Simulation {
     var isDraining = false
 
     var size: Int { nodes.count }
-    /// Whether this run's faults include putting a disk back to an older copy.
+    /// Whether this run's faults include the rollback of a disk to an older copy.
     package var restoresOlderCopies: Bool { plan.disks.copies != nil }
     private static let start = Instant(nanoseconds: 1_000_000_000)
 
@@ -104,7 +102,6 @@ package final class Simulation {
     func setVolume(of node: NodeID, _ change: (inout Volume) -> Void) { change(&volumes[Int(node.rawValue) - 1]) }
     /// The node whose data directory has permanently lost records.
     var lostNode: NodeID? { nodes.first { volume(of: $0).hasLostRecords } }
-    /// Whether the node's disk was damaged at some time.
     func isSuspect(_ node: NodeID) -> Bool { volumes[Int(node.rawValue) - 1].isSuspect }
 
     func atlas(of node: NodeID) -> FaultAtlas { volumes[Int(node.rawValue) - 1].atlas }
@@ -118,7 +115,7 @@ package final class Simulation {
         disturbances[node] = max(disturbances[node] ?? .zero, time)
     }
 
-    /// Whether the process has run since `start`, and nothing was wrong with its node.
+    /// Whether the process has run since `start`, and its node has had no fault since then.
     func isCalm(_ process: SimulatedProcess, since start: Instant) -> Bool {
         process.isAlive && process.startedAt <= start && disturbances[process.node] ?? .zero <= start
     }
@@ -191,7 +188,7 @@ package final class Simulation {
             opened(node, recovered)
             return (log, recovered, entropy)
         } catch {
-            // A device that fails or is full ends the process; the next start goes on.
+            // After an I/O error or on a full disk, the start may fail. Any other error is a bug of recovery.
             guard disk.isOff || disk.readErrors > readErrors || disk.failedSyncs > failedSyncs || error.isOutOfSpace
             else {
                 fail("recovery", "\(node): \(error)")
@@ -218,7 +215,7 @@ package final class Simulation {
         }
     }
 
-    /// Kills a node's process. The page cache survives unless `isMachine` is set, which may lose unsynced data.
+    /// Kills a node's process. The page cache survives, unless a power loss discards the unsynced data.
     func crash(_ node: NodeID, isMachine: Bool) {
         guard let process = process(node) else {
             // Power may fail during a start.
@@ -235,7 +232,7 @@ package final class Simulation {
         if plan.disks.copies != nil && random.oneIn(2) { copyDisk(of: process) }
     }
 
-    /// Takes the disk out of a node's machine, which is off, and puts another one in.
+    /// Replaces the disk of a stopped node, and returns the old disk.
     func exchange(_ next: Volume, on node: NodeID) -> Volume {
         let old = volume(of: node)
         volumes[Int(node.rawValue) - 1] = next
@@ -262,7 +259,7 @@ package final class Simulation {
         guard hasFaults, now >= faultsPausedUntil, plan.newLeaderFaultOdds > 0 else { return }
         if hunt.leadersLeft == 0 {
             guard now >= hunt.next, random.oneIn(plan.newLeaderFaultOdds) else { return }
-            // Several leaders are hit in a row, and then the cluster gets time to work.
+            // Several leaders in a row get a fault, and then the cluster has time to recover.
             hunt.leadersLeft = 1 + random.next(below: plan.divergesLogs ? 12 : 6)
         }
         // Muting new leaders makes logs diverge. Killing one at its first commit tests that the commit survives.

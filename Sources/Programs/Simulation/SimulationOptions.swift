@@ -1,41 +1,40 @@
 import PeerLink
 package import Primitives
 
-/// What one simulation is to do. Equal options give equal simulations, on every machine.
+/// The parameters of one run. Equal options give identical runs on every machine. The initializer also turns on the
+/// options that the planted bug or the scenario needs.
 package struct SimulationOptions: Sendable {
     package var seed: UInt64
-    /// How long faults and load last; the final phase without faults comes on top.
+    /// How long the faults and the load last. The final phase follows after that.
     package var duration: Interval
     package var plant: PlantedBug?
-    /// Whether the damaged node may permanently lose records, and with them its vote. A planted bug may turn this on.
+    /// Whether the damaged node may permanently lose log records, and with them its vote.
     package var losesRecords: Bool
-    /// The run also has streams and a queue with a history. A bug of streams turns this on.
+    /// Adds streams, and a queue that keeps a history of acknowledged messages.
     package var hasStreams: Bool
-    /// The run also has shovels. A bug of links turns this on.
     package var hasShovels: Bool
-    /// The run also has MQTT clients. A bug of MQTT turns this on.
     package var hasMQTT: Bool
-    /// Most clients of queues speak AMQP 1.0. A bug of its adapter turns this on.
+    /// Whether most queue clients speak AMQP 1.0.
     package var hasAMQP10: Bool
-    /// The run also has clients that move messages in AMQP 1.0 and STOMP transactions. A bug of those turns this on.
+    /// Adds clients that move messages in AMQP 1.0 and STOMP transactions.
     package var hasTransactions: Bool
-    /// The queues have message groups and delivery limits, and are paused. A bug of those turns this on.
+    /// Gives the queues message groups and delivery limits, and pauses them.
     package var hasWorkQueues: Bool
-    /// The work queues also have job keys, and an operator handles single messages. A bug of those turns this on.
+    /// Adds job keys to the work queues, and an operator who edits single messages.
     package var hasSingleMessages: Bool
-    /// The run also has the `Applications`, which one plain seed in three has anyway. A bug of those turns this on.
+    /// Adds the `Applications`. One in three plain runs (`isPlain`) has them without this option.
     package var hasApplications: Bool
-    /// The cluster starts with an earlier release and is upgraded, as in one plain seed in six.
+    /// Starts with an earlier release, and upgrades it. One in six plain runs does so without this option.
     package var hasMixedReleases: Bool
-    /// What an operator does in this run; nil if there is none. A bug of those procedures turns one on.
+    /// The runbooks that an operator follows in this run; nil if there is no operator.
     let operatorRole: OperatorRole?
     /// If it is above 0, the only fault is that the first queue's leader is killed this many times. The run then lasts
     /// as long as that takes, and at least `duration`.
     package var leaderKills: Int
-    /// The numbers of shards and of event loops of most processes. The others have fewer.
+    /// The numbers of shards and of event loops. One process in four starts with a random smaller number.
     package var shards: Int
     package var loops: Int
-    /// How late the tasks that the loops send each other can run.
+    /// The longest delay of a task that one event loop sends to another.
     let loopDelay: Interval
     /// The range from which the seed chooses the number of nodes. This or `zones` adds the faults of `ClusterLayout`.
     package var nodes: ClosedRange<Int>?
@@ -47,7 +46,7 @@ package struct SimulationOptions: Sendable {
     package var idleQueues: Int?
     /// The time that a loop needs for one unit of work; nil lets the seed or the scenario decide.
     package var workCost: Interval?
-    /// Called with each line of the trace, when set.
+    /// Receives each line of the trace.
     package var traceLine: (@Sendable (String) -> Void)?
 
     package init(
@@ -125,13 +124,11 @@ package struct SimulationResult: Sendable {
     package var queues: Int
     /// A digest of everything that happened, in order.
     package var hash: UInt64
-    /// The number of client operations.
     package var operations: UInt64
     package var elections: UInt64
     package var crashes: UInt64
     package var snapshotsTaken: UInt64
     package var snapshotsInstalled: UInt64
-    /// Log segments whose files were given up.
     package var segmentsRetired: UInt64
     /// Damaged entries that were fetched from other nodes.
     package var repairs: UInt64
@@ -139,6 +136,6 @@ package struct SimulationResult: Sendable {
     package var events: UInt64
     package var simulated: Interval
     package var coverage: Coverage
-    /// The first broken invariant; nil when all held.
+    /// The first violated invariant; nil if all held.
     package var failure: SimulationFailure?
 }

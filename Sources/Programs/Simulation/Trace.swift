@@ -1,6 +1,6 @@
 import Primitives
 
-/// A digest of everything that happens, in order; with a listener also as lines.
+/// A hash of all events of a run, in order. A listener also receives them as lines of text.
 struct Trace {
     private(set) var hash: UInt64 = 0xcbf2_9ce4_8422_2325
     private let listener: (@Sendable (String) -> Void)?
@@ -20,7 +20,7 @@ struct Trace {
         listener?("\(Trace.seconds(now)) \(node) \(kind) \(a) \(b)")
     }
 
-    /// A line for people, not part of the digest.
+    /// Passes a line to the listener, without changing the hash.
     func log(_ text: @autoclosure () -> String) {
         guard let listener else { return }
         listener("\(Trace.seconds(clock())) \(text())")
@@ -31,7 +31,7 @@ struct Trace {
         hash ^= hash >> 29
     }
 
-    /// Seconds with six digits.
+    /// Formats a time as seconds with six decimal places.
     static func seconds(_ time: Instant) -> String {
         let micros = String(time.nanoseconds / 1_000 % 1_000_000)
         return "\(time.nanoseconds / 1_000_000_000)." + String(repeating: "0", count: 6 - micros.count) + micros

@@ -3,11 +3,9 @@ package import Primitives
 
 /// The options of `warren simulate` and of `warren-simulator`, which it starts.
 package struct SimulatorArguments: ParsableArguments {
-    /// The one-line summary in both commands' help.
     package static let abstract =
         "Runs a deterministic simulation of a cluster under faults, and checks its invariants."
 
-    /// The description in both commands' help.
     package static let discussion = """
         The simulator stops at the first failure and prints the command that reproduces it. The exit code is 0 if all \
         seeds pass and 1 if one fails. With --plant, it is 0 as soon as a seed violates the invariant that the bug \

@@ -6,7 +6,7 @@ import Topology
 
 /// A `SimulatedClient` with an AMQP 1.0 connection and one session, for one queue.
 ///
-/// The client draws its frame size and its largest window, keeps changing that window, and sends its frames in pieces
+/// The client draws its frame size and its largest window, keeps changing that window, and sends its frames in chunks
 /// of any size. `AMQP10Client` detects transfers beyond the credit or the window.
 final class SimulatedAMQP10Client: SimulatedConnectionClient {
     private enum State {
@@ -34,7 +34,7 @@ final class SimulatedAMQP10Client: SimulatedConnectionClient {
     private var simulation: Simulation { socket.process.simulation }
     private var session: AMQP10ClientSession { client.session }
 
-    /// Connects to the virtual host `/` as the user that every new cluster has. Fails if the broker accepts no client.
+    /// Connects to the virtual host `/` as `guest`. Fails if the broker accepts no client.
     init?(_ socket: SimulatedSocket, queue: QueueRecord, seed: UInt64) {
         guard let adapter = socket.connect(to: AMQP10Connection.self, port: 5_672) else { return nil }
         var random = SeededRandom(seed: seed)

@@ -19,9 +19,9 @@ final class SimulatedAMQP10Receiver {
     /// Only a transfer beyond the highest grant is an error, so some links never grant much.
     private let largestCredit: UInt64
     private var isDraining = false
-    /// The number of the queue's entries that were committed when the oldest drain that may still be answered was sent.
+    /// The number of committed entries at the time of the oldest drain request that may still be answered.
     private var drainStart: Int?
-    /// Whether a later `flow` has replaced a drain, whose answer can then be taken for that of any later drain.
+    /// Whether a later `flow` has replaced a drain. The old drain's answer could then be mistaken for a later one's.
     private var hasReplacedDrain = false
 
     init(
@@ -91,7 +91,7 @@ final class SimulatedAMQP10Receiver {
         session.grant(credit, to: link, drains: drains, wantsEcho: random.oneIn(8))
     }
 
-    /// The broker has given up the rest of the credit, unless messages have used all of it.
+    /// Checks that a drain has left credit unused only because the queue ran out of messages.
     func drained() {
         guard isDraining, let drainStart else { return }
         isDraining = false

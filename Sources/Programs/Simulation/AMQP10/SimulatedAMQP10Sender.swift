@@ -4,8 +4,8 @@ import QuorumQueue
 
 /// The sending links of a `SimulatedAMQP10Client`: one for each address, or the anonymous relay for all of them.
 ///
-/// Messages are sent in order, as credit allows. Some senders put them into transactions, and send the messages of a
-/// transaction that they have rolled back again, so that a rollback without effect stores them twice.
+/// Messages are sent in order, as credit allows. Some senders use transactions, and resend the messages after a
+/// rollback, so that a faulty rollback would store them twice.
 final class SimulatedAMQP10Sender {
     private enum Transaction {
         case declaring(request: UInt32)

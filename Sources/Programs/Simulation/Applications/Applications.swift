@@ -16,10 +16,10 @@ final class Applications {
     private var publishers: [NodeID: ApplicationPublisher] = [:]
     private var publisherCount: UInt64 = 0
     private var simulation: Simulation { tenant.simulation }
-    /// A scenario uses the tenant in place of the applications.
+    /// Whether a scenario uses the tenant in place of the applications.
     private var isIdle: Bool { simulation.options.scenario?.usesTenant == true }
 
-    /// Nil if the run has no applications. They cannot tell which messages a lost majority of the disks excuses.
+    /// Returns nil if the run has no applications. They cannot account for messages lost with a majority of the disks.
     init?(_ simulation: Simulation) {
         let options = simulation.options
         var random = SeededRandom(seed: options.seed ^ 0xA99_5EED)
@@ -132,7 +132,7 @@ final class Applications {
         }
     }
 
-    /// Cuts a subscriber's node off for so long that the others spool its messages, and may crash one of those.
+    /// Partitions a subscriber's node until the others spool its messages (hinted handoff), and may crash one of them.
     private func silenceSubscriber() {
         guard let silent = random.element(of: subscribers)?.process?.node,
             let writer = random.element(of: simulation.nodes.filter { $0 != silent })

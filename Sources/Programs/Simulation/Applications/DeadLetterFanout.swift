@@ -4,8 +4,8 @@ import Primitives
 import QuorumQueue
 import Topology
 
-/// A queue whose messages expire at once, and go to two targets. One of those is full until the final phase, and an
-/// operator deletes some of the letters that wait for it. The other target must get no letter twice.
+/// A queue whose messages expire at once and are dead-lettered to two targets. One target is full until the final
+/// phase, and an operator deletes some of its blocked dead letters. The other target must get no duplicates.
 final class DeadLetterFanout {
     private static let exchange = "expired"
     private static let backlogLimit = 40
@@ -14,7 +14,7 @@ final class DeadLetterFanout {
     let full = QueueReader("full")
     private let source = QueueReader("expiring")
     private unowned let tenant: Tenant
-    /// The last message that was published before the queues numbered their dead letters.
+    /// The last message that was published before the queues gave their dead letters publishing IDs.
     private var lastUnnumbered: UInt64 = 0
 
     init(_ tenant: Tenant) {

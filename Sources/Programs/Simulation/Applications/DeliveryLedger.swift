@@ -1,9 +1,9 @@
 import Primitives
 
-/// What the consumers of one queue have received.
+/// The messages that the consumers of one queue have received, or must still receive.
 final class Inbox {
     let name: String
-    /// Whether the queue's messages are excused, because it was lost with its node or its consumer has left.
+    /// Whether messages may be missing, because the queue was lost with its node or its consumer has left.
     var isLost: () -> Bool = { false }
     var mayGetTwice: (_ message: UInt64) -> Bool = { _ in false }
     /// The messages that an operator may have deleted on their way here.
@@ -18,7 +18,7 @@ final class Inbox {
 /// Checks that each confirmed message of the `Applications` reaches the queues that it should, once, and no others.
 final class DeliveryLedger {
     static let invariant = "confirmed messages arrive"
-    /// Keeps the numbers apart from those of the `Checker`.
+    /// Keeps the message numbers apart from those of `QueueChecker`.
     private static let firstNumber: UInt64 = 1 << 40
 
     private unowned let simulation: Simulation

@@ -1,8 +1,7 @@
 import AMQP
 import Primitives
 
-/// The consumer of a durable queue of the `Tenant`. It acknowledges at once, and moves to another node when its own
-/// fails.
+/// The consumer of a durable queue of the `Tenant`. It acknowledges at once, and moves when its node fails.
 final class QueueReader {
     let inbox: Inbox
     var onDelivery: (MessageStamp, ReceivedMethod, SimulatedChannel) -> Void = { _, _, _ in }

@@ -4,21 +4,21 @@ import Replication
 import Topology
 
 /// A client with an exclusive or auto-delete queue on a fanout exchange. When its node dies, it declares the same queue
-/// through another one, and has to find it free.
+/// through another node, and the name must be free.
 final class Subscriber {
     static let exchange = "amq.fanout"
 
     private struct Subscription {
         let inbox: Inbox
         let queue: GroupID
-        /// The entry of the metadata from which on the queue is bound.
+        /// The metadata index at which the queue is known to be bound.
         let boundAt: LogIndex
     }
 
     private unowned let tenant: Tenant
     private unowned let ledger: DeliveryLedger
     private let number: Int
-    /// Part of the queue's name. It changes when the client leaves, because that frees the name only a moment later.
+    /// Part of the queue's name. It changes when the client leaves, because the old name stays locked for a moment.
     private var generation = 0
     private var connection: SimulatedConnection?
     /// Retained, because its connection refers to it.
@@ -55,7 +55,7 @@ final class Subscriber {
         let (name, isRetaken) = (name, self.process != nil)
         (self.connection, self.process, subscription) = (connection, process, nil)
         simulation.trace.log("\(name) is declared through \(process.node)")
-        // The first release does not wait for the other nodes, and so answers before it notices a dead one.
+        // The first release replies without waiting for the other nodes, and so before it notices that one has died.
         let isPromised = process.broker.oldestTopology.isEnabled(.returningStores)
         let channel = connection.openChannel()
         let inbox = Inbox(name)
@@ -99,7 +99,7 @@ final class Subscriber {
         }
     }
 
-    /// An auto-delete queue is not locked, but the one that has died with its node is of no use.
+    /// Checks that the declaration has created a new queue, instead of returning the one that died with its node.
     private func checkOwner(of name: String, _ process: SimulatedProcess) {
         guard case .transient(let owner, let incarnation, _)? = tenant.queue(name)?.placement,
             owner != process.node || incarnation != process.shard.incarnation

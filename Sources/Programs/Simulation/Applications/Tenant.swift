@@ -4,8 +4,8 @@ import Primitives
 import QuorumQueue
 import Topology
 
-/// The virtual host of the `Applications`. Its queues have no `QueueModel`, because the broker decides which of them
-/// get a message, and when. A `DeliveryLedger` checks them from the outside instead.
+/// The virtual host of the `Applications`. Its queues have no `QueueModel`, because the broker's routing decides which
+/// of them get a message, and when. A `DeliveryLedger` checks what their consumers receive instead.
 final class Tenant {
     static let vhost = "applications"
 
@@ -14,15 +14,14 @@ final class Tenant {
     private(set) var machines: [GroupID: QueueMachine] = [:]
     /// The number of the message at each position of each queue.
     private var messages: [GroupID: [Position: UInt64]] = [:]
-    /// The queues that have had a spool without a writer. They may get messages twice, and out of order.
+    /// The queues whose spool (hinted handoff) has lost its writer. They may get messages twice, and out of order.
     private(set) var replayedQueues: Set<GroupID> = []
-    /// The entry of the metadata from which on all declarations exist.
+    /// The metadata index at which all declarations are known to exist.
     private var declaredAt: LogIndex?
     private var declaringChannel: SimulatedChannel?
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
-    /// The newest committed metadata.
     var topology: Topology { simulation.checker.topology }
     var isDeclared: Bool { declaredAt != nil }
 
@@ -31,13 +30,13 @@ final class Tenant {
 
     // MARK: Clients
 
-    /// Nil until the node knows all declarations.
+    /// Returns nil until the node knows all declarations.
     func connect(to process: SimulatedProcess) -> SimulatedConnection? {
         guard let declaredAt, process.broker.oldestApplied >= declaredAt else { return nil }
         return process.clients.openConnection(vhost: Self.vhost)
     }
 
-    /// Takes the next step towards a virtual host that has these declarations.
+    /// Creates the virtual host, then its permissions, and then the declared objects: one step in each call.
     func declare(_ declarations: [Method], through process: SimulatedProcess) {
         guard process.isAnnounced, declaringChannel?.isOpen != true else { return }
         guard process.broker.oldestTopology.permissions(user: "guest", vhost: Self.vhost) != nil else {

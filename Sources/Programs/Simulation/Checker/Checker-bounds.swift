@@ -3,7 +3,6 @@ import Primitives
 import Raft
 import Replication
 
-/// The state of the checks that bound memory and work.
 struct BoundsCheck {
     /// The largest single read of any process. A budget may be exceeded by one item.
     var largestRead = 0
@@ -14,9 +13,9 @@ struct BoundsCheck {
     static let tickInterval = 16
 }
 
-// The memory that a process holds, and the work that it does in one tick, stay within its configured limits.
+// Checks that a shard's memory use, and the work that it does in one tick, stay within the configured limits.
 extension Checker {
-    /// A tick starts no further message with entries once it has its limit of bytes for that peer.
+    /// Checks that a tick sends a peer no more entries once it has reached `tickBytesLimit` for that peer.
     func checkSentBytes(of process: SimulatedProcess, _ output: ShardOutput) {
         let limit = simulation.plan.shard.tickBytesLimit
         guard output.payloads.reduce(0, { $0 + $1.1.count }) > limit else { return }
@@ -32,7 +31,7 @@ extension Checker {
         }
     }
 
-    /// A tick applies a bounded number of entries to all queues together.
+    /// Checks that a tick applies at most `applyLimit` entries to all queues together.
     func noteApplied(_ index: LogIndex, of group: GroupID, at process: SimulatedProcess) {
         guard group != .topology else { return }
         bounds.appliedInTick += 1
@@ -57,7 +56,7 @@ extension Checker {
         checkProposals(of: process, output, undurable: use.undurable)
     }
 
-    /// A leader adds commands to its queues only while the disk backlog is below its limit.
+    /// Checks that a leader proposes commands only while its disk backlog is below the limit.
     private func checkProposals(of process: SimulatedProcess, _ output: ShardOutput, undurable: Int) {
         var earlier = undurable
         var hasProposed = false

@@ -9,8 +9,7 @@ extension Checker {
         return UInt64(publishers.count)
     }
 
-    /// Registers a message for one or more queues. Each queue gets its own message number, counting up from the
-    /// stamp's.
+    /// Registers a message for one or more queues. The copies get consecutive numbers, starting with the stamp's.
     func newMessage(_ publisher: UInt64, _ options: PublishOptions, andTo others: [GroupID] = []) -> MessageStamp {
         publishers[Int(publisher) - 1].count += 1
         let (home, count) = publishers[Int(publisher) - 1]
@@ -36,7 +35,6 @@ extension Checker {
         return nil
     }
 
-    /// The numbers under which the queues know a message.
     func copies(of message: UInt64) -> [(number: UInt64, group: GroupID)] {
         guard message <= published.count else { return [] }
         let stamp = published[Int(message) - 1].stamp
@@ -85,17 +83,16 @@ extension Checker {
         if !isGone(group) && deletions[group] == nil { fail("no surprise", event) }
     }
 
-    /// Checks a message that was returned as unroutable.
     func returned(of group: GroupID) {
         expectGone(group, "a message to \(group) was returned, although the queue exists")
     }
 
-    // MARK: Answers
+    // MARK: Replies to clients
 
     /// The number of a queue's entries that are known to be committed.
     func applied(of group: GroupID) -> Int { models[group]?.counts.count ?? 0 }
 
-    /// Checks that reported counts match a queue state no older than entry `since`, the newest at the request.
+    /// Checks that reported counts match a state of the queue at or after entry `since`, the newest at the request.
     func read(_ group: GroupID, since: Int, ready: UInt64, held: UInt64) {
         let counts = models[group]?.counts ?? []
         let isFresh = counts[max(0, min(since, counts.count) - 1)...].contains {
@@ -157,7 +154,7 @@ extension Checker {
         return message
     }
 
-    /// Records that a client requeued a delivery or lost its connection, so that this delivery settles nothing.
+    /// Records that a client requeued a delivery or lost its connection, so the delivery cannot settle the message.
     func released(_ message: UInt64) { published[Int(message) - 1].settleableDeliveries -= 1 }
 
     private func checkFirstDelivery(
@@ -178,8 +175,8 @@ extension Checker {
         consumer.newest[line] = stamp.number
     }
 
-    /// A message that is marked as redelivered, but that no client has had, may come late only if it was sent before,
-    /// or, as the guarantee of order says, if a queue that delivers ahead has reserved it.
+    /// Checks a message that is marked as redelivered although no client has received it. It may arrive out of order
+    /// only if it was assigned before, or if a queue with speculative delivery has reserved it.
     private func checkOvertaken(
         _ message: UInt64, _ stamp: MessageStamp, in group: GroupID, _ consumer: SimulatedConsumer
     ) {
@@ -201,7 +198,7 @@ extension Checker {
         return models[group]?.live.values.contains { $0.stamp.message == message && $0.death != nil } ?? false
     }
 
-    /// Accounts for every confirmed message at the end of a run, when all queues are empty.
+    /// Checks the outcome of every confirmed message at the end of a run, when all queues are empty.
     func account() {
         for index in published.indices where published[index].isConfirmed && !isGone(published[index].group) {
             let message = published[index]
@@ -243,8 +240,8 @@ extension Checker {
         if !isThere { fail("transactions", "message \(message) was moved, and is in neither queue") }
     }
 
-    /// Whether the queue for dead letters has got a message. Unlike `DeadLetterCheck`, this also covers a letter whose
-    /// source was deleted or whose target had no route.
+    /// Whether a dead-letter queue has stored the message. Unlike `DeadLetterCheck`, this also covers a dead letter
+    /// whose source was deleted or whose target had no route.
     private func hasLetter(_ stamp: MessageStamp) -> Bool {
         deadLetters.hasLostTarget
             || models.contains { group, model in

@@ -42,7 +42,7 @@ struct DiskLog {
         index <= snapshots[group] ?? .zero || self.term(of: group, at: index) == term
     }
 
-    /// Rejects records between a group's removal and its creation: recovery would give them to the next replica.
+    /// Returns false for a record of a removed group, because recovery would give it to the group's next replica.
     mutating func admits(_ record: LogRecord) -> Bool {
         switch record {
         case .groupRemoved(let group, _): removed.insert(group)
@@ -56,7 +56,7 @@ struct DiskLog {
         staged[ShardLayout.shard(ofTicket: ticket), default: Ring()].append((ticket, records))
     }
 
-    /// The records of `ticket` and of all earlier ones of its shard are on the disk.
+    /// Marks the records of `ticket`, and of all earlier tickets of its shard, as durable.
     mutating func synced(_ ticket: UInt64) {
         let shard = ShardLayout.shard(ofTicket: ticket)
         while let first = staged[shard]?.first, first.ticket <= ticket {

@@ -27,7 +27,7 @@ struct LeaderTerm {
 extension Checker {
     fileprivate static let calm = Interval.milliseconds(1_500)
 
-    /// A replica campaigns because its leader asked it to, which may be long ago if its disk is slow.
+    /// Records the candidacy after a leadership transfer. On a slow disk, it may come long after the leader's request.
     func noteTransfer(to process: SimulatedProcess, _ group: GroupID, in term: Term) {
         leaderTerms[group]?.movedAt = simulation.now
         guard process.shard(of: group).replicaState(of: group)?.term == term,
@@ -37,13 +37,12 @@ extension Checker {
         fail("hand-overs", "\(process.node) takes \(group) over while it is still replaying its log")
     }
 
-    /// Fails an election if the previous leader was healthy and connected to a majority of voters for the `calm`
-    /// period, and did not step down.
+    /// Fails the run if the previous leader had a healthy majority for `stablePeriod`, and did not step down.
     func checkCause(_ process: SimulatedProcess, _ group: GroupID, _ term: Term) {
         let leaderTerm = leaderTerms[group]
         if leaderTerm.map({ $0.term > term }) ?? false { return }
         leaderTerms[group] = LeaderTerm(process: process, term: term, began: simulation.now)
-        // A node that is away now may have reached a later term already.
+        // A node that is down now may already have reached a later term.
         leaderTerms[group]?.hasRival = simulation.nodes.contains {
             seen[Replica(node: $0, group: group)]?.term ?? .zero > term
         }
@@ -61,7 +60,7 @@ extension Checker {
         else { return }
         let hearing = voters.count { voter in
             guard let other = simulation.process(voter.node), voter.store == other.shard.store else { return false }
-            // A node has no replica that could hear the leader until its metadata contains the queue.
+            // A node has no replica of a queue until its metadata contains the queue.
             let hasReplica = other.shard(of: group).replicaState(of: group).map { $0.lastIndex > .zero } ?? false
             let verifiedAt = simulation.cluster.operatorChecks.verifiedAt[voter.node] ?? .zero
             let wasIsolated = other.shard.trust.awaitsVerification || verifiedAt > start
@@ -80,7 +79,7 @@ extension Checker {
 
 // Checks what a candidate may do before its own vote is durable.
 extension Checker {
-    /// A grant for an earlier process of the candidate may be based on entries that it has lost.
+    /// Checks that a restarted candidate uses a new term. Votes for its old process may rest on lost entries.
     func checkCandidacy(of process: SimulatedProcess, _ group: GroupID, in term: Term) {
         let ballot = Ballot(group: group, term: term, voter: instance(of: group, in: process))
         guard let earlier = candidacies.updateValue(process.startedAt, forKey: ballot), earlier != process.startedAt,

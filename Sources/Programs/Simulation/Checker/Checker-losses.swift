@@ -87,7 +87,7 @@ extension Checker {
         }
     }
 
-    /// The first leader after the loss has the longest log that is left.
+    /// Checks that the first leader after the loss of a majority has the longest surviving log.
     func checkFirstLeader(_ process: SimulatedProcess, _ group: GroupID, in term: Term) {
         guard let longest = longest.removeValue(forKey: group),
             longest.index > process.shard(of: group).inspector.base(of: group)

@@ -31,7 +31,7 @@ extension Checker {
     func created(_ group: GroupID, _ bytes: Bytes, _ process: SimulatedProcess) {
         let since = (try? GroupDescriptor(decoding: bytes))?.revision ?? 0
         instances[StoredReplica(store: process.shard.store, group: group)] = since
-        // Replaying old metadata at startup may recreate a removed replica, empty. No peer listens to it.
+        // Replaying old metadata at startup may recreate a removed replica with an empty log. Its peers ignore it.
         let instance = instance(of: group, in: process)
         for ballot in votes.keys where ballot.group == group && ballot.voter == instance { votes[ballot] = nil }
         for ballot in candidacies.keys where ballot.group == group && ballot.voter == instance {
@@ -87,7 +87,7 @@ extension Checker {
     /// Checks that a committed entry is durable in a majority of the data directories in the leader's configuration.
     func checkCommit(_ process: SimulatedProcess, _ state: ReplicaState, from before: ReplicaState) {
         guard before.role == .leader, state.term == before.term, state.commit > before.commit,
-            // The change that was proposed in the same tick was not in force yet.
+            // A configuration that was proposed in the same tick did not apply to this commit.
             state.configurationIndex <= state.commit || state.configurationIndex == before.configurationIndex
         else { return }
         let voters = voters(process, of: state.group)
@@ -162,8 +162,8 @@ extension Checker {
         }
     }
 
-    /// Whether `warren recover` has left one of these metadata configurations a single voter. Their roles cannot be
-    /// compared, because each survivor regards itself as that voter.
+    /// Whether `warren recover` has reduced one of these metadata configurations to a single voter. Their roles cannot
+    /// be compared, because each survivor regards itself as that voter.
     private func isRecovery(_ compared: [GroupConfiguration], in group: GroupID) -> Bool {
         guard group == .topology else { return false }
         let chosen = compared.map(\.descriptor).filter { $0.revision > 0 }

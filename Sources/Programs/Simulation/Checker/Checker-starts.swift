@@ -34,7 +34,7 @@ extension Checker {
         let metadata = Checker.metadata(in: store)
         for (group, promise) in promises(of: store.storeID) {
             guard let found = store.groups.first(where: { $0.group == group }) else {
-                // Once a snapshot of the metadata knows that a queue was deleted, the disk need not say so.
+                // The log needs no removal record once the metadata snapshot contains the queue's deletion.
                 let isRemoved = store.removedGroups.contains(group) || metadata?.isDeleted(group) ?? false
                 if !isRemoved && (promise.term > .zero || promise.acknowledged > .zero) {
                     fail("durable ⊇ acknowledged", "\(node) lost its replica of \(group)")
@@ -57,7 +57,7 @@ extension Checker {
             if noted.transferredThrough > .zero { checkBound(of: promise, in: found, at: node); continue }
             let index = promise.acknowledged
             let base = found.snapshot?.index ?? .zero
-            // Up to a snapshot everything was committed.
+            // The entries that a snapshot covers are committed.
             guard index > base else { continue }
             let term = index <= found.lastIndex ? found.entries[Int(index - base) - 1].term : nil
             if term != promise.acknowledgedTerm {

@@ -15,7 +15,6 @@ extension Checker {
         forgetPromises(of: store)
     }
 
-    /// Records that a data directory was rolled back to an older copy.
     func wentBack(_ store: StoreID?) { if let store { forgetful.insert(store) } }
 
     /// Whether the data directory has ever voted or acknowledged an entry in the metadata group.
@@ -24,8 +23,8 @@ extension Checker {
             || votes.keys.contains { $0.group == .topology && $0.voter.store == store }
     }
 
-    /// Checks what applies to every tick, and returns whether the other checks apply too. They do not to a stranded
-    /// witness, whose history the checker has given up: that process must never write an entry.
+    /// Runs the checks of every tick, and returns whether the Raft checks apply too. They do not apply to a stranded
+    /// witness, whose log the checker has discarded. That process must never write an entry.
     func isWatched(_ process: SimulatedProcess, _ shard: Shard, _ output: ShardOutput) -> Bool {
         bounds.appliedInTick = 0
         checkSentBytes(of: process, output)
@@ -38,7 +37,7 @@ extension Checker {
         return false
     }
 
-    /// Data directories were restored with no witness left, and the cluster goes on with the surviving logs.
+    /// Records that directories were rolled back without a witness, so the cluster continues from the surviving logs.
     func restored(_ stores: [StoreID], _ surviving: SurvivingReplicas) {
         for store in stores { forgetPromises(of: store) }
         votes = votes.filter { !stores.contains($0.key.voter.store) }
@@ -48,7 +47,7 @@ extension Checker {
 
     // MARK: Processes
 
-    /// Checks the incarnation (start number) of a process that has opened a peer link.
+    /// Checks the incarnation of a process that has opened a peer link.
     func linked(_ process: SimulatedProcess) {
         // Acknowledgements from before a rollback are void, but those from now on are binding.
         if forgetful.remove(process.shard.store) != nil { forgetPromises(of: process.shard.store) }
@@ -88,7 +87,7 @@ extension Checker {
         }
     }
 
-    // MARK: Stores
+    // MARK: Data directories
 
     /// Checks that the metadata replaces a node's data directory only if that was lost or unmounted.
     func checkReplacement(of node: NodeID, by store: StoreID) {

@@ -6,7 +6,7 @@ import Raft
 import Replication
 import Topology
 
-/// Checks the invariants after every step of every process. The first violation ends the simulation.
+/// Checks Raft's safety and durability invariants after every tick, and passes committed entries to the other checkers.
 final class Checker {
     struct GroupTerm: Hashable {
         var group: GroupID
@@ -37,7 +37,7 @@ final class Checker {
         var index: LogIndex
         var term: Term
 
-        /// Groups and terms are few: one mixed number is as good as three, and is hashed in a third of the time.
+        /// Combining the fields into one number makes hashing three times as fast.
         func hash(into hasher: inout Hasher) {
             hasher.combine(index.rawValue ^ group.rawValue << 40 ^ term.rawValue << 52)
         }
@@ -50,7 +50,7 @@ final class Checker {
         func hash(into hasher: inout Hasher) { hasher.combine(group.rawValue << 8 ^ UInt64(node.rawValue)) }
     }
 
-    /// Identifies a group's replica by its data directory.
+    /// Identifies a replica by its data directory and its group.
     struct StoredReplica: Hashable {
         var store: StoreID
         var group: GroupID
@@ -67,17 +67,16 @@ final class Checker {
 
     struct Committed {
         var term: Term
-        /// The term of the replica that was first seen to know of the commit: a leader of a later term must have the
-        /// entry.
+        /// The term of the first replica that knew of the commit. Every leader of a later term must have the entry.
         var seenIn: Term
-        /// CRC32C of the whole entry, once it was applied somewhere.
+        /// The CRC32C of the whole entry, once some replica has applied it.
         var checksum: UInt32?
     }
 
     unowned let simulation: Simulation
     var leaders: [GroupTerm: NodeID] = [:]
     var votes: [Ballot: NodeID] = [:]
-    /// When the process started that has asked for votes in a term.
+    /// The start time of the process that requested votes in each term.
     var candidacies: [Ballot: Instant] = [:]
     /// The highest index that each replica has acknowledged to the leader of a term.
     var acknowledgements: [Acknowledger: LogIndex] = [:]
@@ -86,21 +85,21 @@ final class Checker {
     /// The committed configurations of each group, in log order.
     var configurations: [GroupID: [GroupConfiguration]] = [:]
     var entries: [EntryName: (checksum: UInt32, previous: Term?)] = [:]
-    /// Entries that no replica has applied yet. By then, the replica's own copy may be unreadable.
+    /// The entries that no replica has applied yet. They are kept because a replica's own copy may become unreadable.
     var unapplied: [EntryName: Entry] = [:]
     var promises: [StoredReplica: Promise] = [:]
     /// The `QueueReplica.since` of the replica that each data directory currently holds.
     var instances: [StoredReplica: UInt64] = [:]
     var removedReplicas = RemovedReplicas()
-    /// Data directories that were put back to an older copy.
+    /// The data directories that were rolled back to an older copy.
     var forgetful: Set<StoreID> = []
-    /// Data directories that were not in their machine at some time.
+    /// The data directories that were ever unmounted.
     var displaced: Set<StoreID> = []
     /// The data directories that were permanently lost as part of a majority.
     var givenUp: Set<StoreID> = []
     /// The incarnation and start time of each node's newest process that has had a peer link.
     var speakers: [NodeID: (incarnation: Incarnation, since: Instant)] = [:]
-    /// Requests that have changed the metadata.
+    /// The index at which each request has changed the metadata.
     var changed: [TopologyRequestID: LogIndex] = [:]
     /// All applied entries, kept only in runs that may lose committed entries.
     var history: [GroupID: [Entry]] = [:]
@@ -117,7 +116,7 @@ final class Checker {
     var models: [GroupID: QueueModel] = [:]
     var topology = Topology()
     var topologyApplied: LogIndex { topology.lastApplied }
-    /// The entries that enabled the features which decide about the rules of queues.
+    /// The index at which each feature that affects the rules of queues was enabled.
     var enabledAt: [ClusterFeature: LogIndex] = [:]
     var bounds = BoundsCheck()
     var takeovers = TakeoverCheck()
@@ -126,12 +125,12 @@ final class Checker {
         var group: GroupID
         var stamp: MessageStamp
         var isConfirmed = false
-        /// Deliveries to clients, less those that the client requeued or still held when its connection ended.
+        /// The number of deliveries, less those that a client requeued or still held when its connection ended.
         var settleableDeliveries = 0
         var isReceived = false
         var isReceivedFresh = false
         var isWithdrawn = false
-        /// The sequence within which the message must stay in order; nil for a delayed message.
+        /// Identifies the sequence within which the message must stay in order; nil for a delayed message.
         var line: PublisherLine?
         /// The message's number in the queue to which an operator has begun to move it.
         var copy: UInt64?
@@ -200,7 +199,7 @@ final class Checker {
             ? shard.replicaGroups
             : process.activeGroups[shard.number, default: ActiveGroups()].select(in: shard, after: output)
         for group in groups {
-            // A volatile group commits what is on no disk.
+            // The replica of a transient queue commits without writing to disk.
             guard let state = shard.replicaState(of: group), !state.isVolatile else { continue }
             let replica = Replica(node: process.node, group: group)
             let before = seen.updateValue(state, forKey: replica)
@@ -216,8 +215,8 @@ final class Checker {
         forgetRestarted(at: process, shard)
     }
 
-    /// Whether an acknowledgement can come from the current replica, because it has the entry on disk. With a fast
-    /// disk, that happens soon after its predecessor was removed.
+    /// Whether the current replica has the acknowledged entry on disk. With a fast disk, it can acknowledge entries
+    /// soon after its predecessor was removed.
     private func isOwnWord(_ item: PeerPayloadItem, of process: SimulatedProcess) -> Bool {
         guard case .appendReply(let reply)? = item.raftMessage, reply.isAccepted,
             let state = process.shard(of: item.group).replicaState(of: item.group), state.term == reply.term

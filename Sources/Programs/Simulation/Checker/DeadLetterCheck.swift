@@ -1,8 +1,8 @@
 import Primitives
 import Topology
 
-/// Checks that a queue settles a dead letter only after the letter's target has stored it, and that no target stores a
-/// numbered letter twice.
+/// Checks that a queue settles a dead letter only after its target has stored it, and that no target stores a dead
+/// letter with a publishing ID twice.
 struct DeadLetterCheck {
     private struct Letter: Hashable {
         var death: LetterRecords.Death
@@ -12,15 +12,15 @@ struct DeadLetterCheck {
     var targets: Set<GroupID> = []
     /// Whether a dead-letter queue has lost the majority of its disks.
     var hasLostTarget = false
-    /// How often each letter was stored. A store still counts after its queue has lost the majority of its disks.
+    /// How often each dead letter was stored, including copies that were later lost with a majority of the disks.
     private var stores: [Letter: Int] = [:]
-    /// How often each letter can have come about, and how often each target has stored it under a number.
+    /// How often each death can have occurred, and how often each target has stored it with a publishing ID.
     private var lives: [LetterRecords.Death: Int] = [:]
     private var numberedStores: [GroupID: [Letter: Int]] = [:]
-    /// For each target, the number of the newest message at the last time when the target had no route.
+    /// For each target, the newest message at the last time when the target had no route.
     private var unroutableThrough: [String: UInt64] = [:]
 
-    /// Must be called before each change of the topology. The broker may drop a letter that has no route, as happens
+    /// Must be called before each metadata change. The broker may drop a dead letter that has no route, as happens
     /// while a lost target queue is replaced.
     mutating func noteRoutes(in topology: Topology, newestMessage: Int) {
         for target in QueueProfile.letterTargets where !hasRoute(to: target, in: topology) {
@@ -28,7 +28,7 @@ struct DeadLetterCheck {
         }
     }
 
-    /// Records the stores of the entry that `model` has just applied, and describes a letter that it settled too early.
+    /// Records the dead letters of the entry just applied to `model`, and describes one that was settled too early.
     mutating func check(_ model: QueueModel, in topology: Topology) -> String? {
         for (death, source, _) in model.letters.stored { stores[Letter(death: death, source: source), default: 0] += 1 }
         for (death, stamp) in model.letters.settled {
@@ -46,10 +46,10 @@ struct DeadLetterCheck {
         return nil
     }
 
-    /// Must be called before a target's model is built anew.
+    /// Must be called before a target's model is rebuilt.
     mutating func forget(_ group: GroupID) { numberedStores[group] = nil }
 
-    /// Describes a letter that the entry which `model` has just applied has stored once too often.
+    /// Describes a dead letter that the entry just applied to `model` has stored once too often.
     mutating func findDuplicate(_ model: QueueModel) -> String? {
         for death in model.letters.possible { lives[death, default: 0] += 1 }
         for (death, source, isNumbered) in model.letters.stored where isNumbered {

@@ -19,7 +19,7 @@ final class RefusalCheck {
 
     private unowned let simulation: Simulation
     private var attempts: [UInt64: Attempt] = [:]
-    /// The committed changes that give a message a new way, or take one away.
+    /// The committed metadata changes that add or remove a route.
     private var changes: [(index: LogIndex, change: TopologyChange)] = []
     private var checker: Checker { simulation.checker }
 
@@ -41,11 +41,11 @@ final class RefusalCheck {
             hadLease: hasLease(process))
     }
 
-    /// Checks one answer that refuses these messages, of which at least one must have a cause.
+    /// Checks a refusal of several messages. At least one of them must have a cause.
     ///
     /// - Parameter isLeaving: whether the client has begun to close its channel.
     func refused(_ messages: [UInt64], by process: SimulatedProcess, isLeaving: Bool) {
-        // What the queues have answered may be lost with most of the disks.
+        // A queue's refusal may be lost with a majority of the disks.
         guard !simulation.plan.disks.losesEntries else { return }
         simulation.coverage.add(.refusedPublish)
         let attempts = messages.compactMap { self.attempts[$0] }
@@ -53,7 +53,7 @@ final class RefusalCheck {
         if isLeaving && attempts.contains(where: { mayHaveMetMinority($0, process) }) { return }
         if messages.contains(where: isRefusedByTarget) || attempts.contains(where: hasChangedRoute) { return }
         if attempts.contains(where: missesSubscriber) { return }
-        // A node checks its metadata before it calls a message unroutable.
+        // A node verifies its metadata before it returns a message as unroutable, and a fault can prevent that.
         if attempts.contains(where: { $0.message.mayBeUnroutable && wasDisturbed($0) }) { return }
         let routes = attempts.map { "'\($0.message.exchange)' with '\($0.message.routingKey)' at \($0.known)" }
         simulation.fail(Self.invariant, "\(process.node) refused \(messages), published to \(routes)")

@@ -1,7 +1,7 @@
 import Primitives
 import Replication
 
-/// Removed replicas whose last messages may still be sent, because those wait for the sync of the removal record.
+/// Tracks removed replicas whose last messages are still waiting for the sync of the removal record.
 struct RemovedReplicas {
     private struct Removal {
         var instance: Checker.ReplicaInstance
@@ -24,7 +24,7 @@ struct RemovedReplicas {
     /// Returns the removed replica to which an outgoing message belongs, or nil if it is the current replica's.
     func speaker(_ replica: Checker.StoredReplica, at now: Instant) -> Checker.ReplicaInstance? {
         guard let removal = removals[replica] else { return nil }
-        // The sync's completion takes one pass of the loop, and no peer knows the successor that soon.
+        // The loop needs one pass to handle the sync, and no peer can know the successor that soon.
         return removal.ended.map { now - $0 < .milliseconds(1) } ?? true ? removal.instance : nil
     }
 

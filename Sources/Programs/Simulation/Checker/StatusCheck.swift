@@ -3,7 +3,7 @@ import Primitives
 import Replication
 import Topology
 
-/// Checks that a queue which a node reports as running has a leader that serves.
+/// Checks that a queue whose reported state is `running` has a serving leader.
 struct StatusCheck {
     static let invariant = "running queues serve"
     /// A status may lag behind a fault, and an election takes time.

@@ -21,12 +21,12 @@ struct SurvivingReplicas {
     /// The entries that any surviving disk holds.
     private var entries: Set<Checker.EntryName> = []
 
-    /// One of the disks that are left is an older copy, so every group may have lost entries.
+    /// Whether a surviving disk is an older copy, so that every group may have lost entries.
     private let hasOlderCopy: Bool
-    /// Every node runs on an older copy, and none is lost.
+    /// Whether every node runs on an older copy, and no disk is lost.
     private let isRestoredCluster: Bool
 
-    /// - Parameter stores: what a start would find on the disks that are left.
+    /// - Parameter stores: the contents of the surviving disks.
     init(_ stores: [(node: NodeID, contents: StoreContents)], lost: Set<NodeID>, hasOlderCopy: Bool = false) {
         self.hasOlderCopy = hasOlderCopy
         isRestoredCluster = hasOlderCopy && lost.isEmpty
@@ -61,7 +61,7 @@ struct SurvivingReplicas {
         guard let longest = longest(of: group) else { return false }
         let whole = replicas[group]?.filter { $0.losses.quorumState != .isDamaged }.map(\.node) ?? []
         let heard = longest.losses.survivors.count { whole.contains($0) }
-        // After losses the survivors are a bare majority.
+        // A recovered group needs the votes of all of its survivors.
         return longest.losses.quorumState == .needsRecovery
             ? heard == longest.losses.survivors.count : heard > longest.losses.members.count / 2
     }

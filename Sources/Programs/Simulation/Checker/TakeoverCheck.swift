@@ -5,7 +5,7 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// Checks that a short pause of its node does not cost a single active consumer its place and its messages.
+/// Checks that a single active consumer is not replaced because of a short pause of its node.
 struct TakeoverCheck {
     private struct View: Hashable {
         var observer: NodeID
@@ -13,14 +13,14 @@ struct TakeoverCheck {
     }
 
     private var silentSince: [View: Instant] = [:]
-    /// When some node last had reason to give up each node.
+    /// The last time at which some node had reason to treat each node as failed.
     private var givenUpAt: [NodeID: Instant] = [:]
-    /// The peers that each node did not hear at its last tick; nil after an event that may have added one.
+    /// The peers that each node considered down at its last tick; nil if all of its peers have to be examined.
     private var unheard: [NodeID: [NodeID]] = [:]
 
     mutating func watchAllPeers(of node: NodeID) { unheard[node] = nil }
 
-    /// Notes which peers a process does not hear at the end of a tick.
+    /// Records which peers a process considers down at the end of a tick.
     mutating func observe(_ process: SimulatedProcess) {
         let peers = unheard[process.node] ?? process.shard.peerNodes
         guard !peers.isEmpty else { return }

@@ -10,19 +10,18 @@ final class ClientPool {
     var simulation: Simulation { process.simulation }
     var random: SeededRandom
     private var connections: [SimulatedConnection] = []
-    /// The connections that a single client uses.
+    /// The connections that are not shared between clients.
     private var ownConnections: [SimulatedConnection] = []
     private var connectionClients: [any SimulatedConnectionClient] = []
     private var users: [QueueWorkload] = []
     private var movers: [QueueMover] = []
-    /// The channel that declares and deletes queues.
     private var adminChannel: SimulatedChannel?
     /// The number of unanswered requests for queue counts.
     private var openCounts = 0
     private var ticks: UInt64 = 0
 
     static let passing = "passing"
-    /// An exchange that sends messages to two queues.
+    /// The name of the exchange that routes messages to both `q1` and `q2`.
     static let pair = "pair"
     private var usersPerQueue: Int { simulation.size > 5 ? 1 : 3 }
     private var hasOwnLoad: Bool { simulation.plan.layout.hasClients(on: process.node) }
@@ -34,7 +33,7 @@ final class ClientPool {
 
     func start() { if hasOwnLoad { scheduleOperation() } }
 
-    /// Ends the clients of a dead process. They still read the bytes that it had sent.
+    /// Ends the clients of a crashed process. They still read the bytes that it had sent.
     func crash() {
         for connection in connections + ownConnections {
             connection.socket.read()
@@ -48,7 +47,6 @@ final class ClientPool {
         simulation.mqtt?.crashed(process)
     }
 
-    /// Whether every request and every publish was answered.
     var isSettled: Bool {
         openCounts == 0 && adminChannel?.isSettled ?? true && users.allSatisfy(\.isSettled)
             && movers.allSatisfy(\.isSettled) && connections.allSatisfy(\.isConfirmed)
@@ -64,7 +62,6 @@ final class ClientPool {
         return (held + counts + changes + publishers + closing + own).joined(separator: ", ")
     }
     var unsettledGroup: GroupID? { users.first { !$0.isSettled }?.queue.group }
-    /// No delivery waits for a client's answer.
     var isIdle: Bool {
         users.allSatisfy(\.isIdle) && connections.allSatisfy(\.socket.hasReadAll)
             && connectionClients.allSatisfy(\.socket.hasReadAll)
@@ -146,7 +143,7 @@ final class ClientPool {
         }
     }
 
-    /// Connects a new user of `queue`; nil before the node serves clients.
+    /// Connects a new workload for `queue`; nil before the node serves clients.
     @discardableResult func open(_ queue: QueueRecord, speaksSTOMP: Bool = false) -> QueueWorkload? {
         let client =
             speaksSTOMP ? openSTOMPClient() : choosesAMQP10(for: queue) ? openAMQP10Client(queue) : openAMQPClient()
@@ -163,7 +160,7 @@ final class ClientPool {
         return adopt(client)
     }
 
-    /// In a run with AMQP 1.0, three users in four speak it, unless the queue needs exclusive consumers.
+    /// In a run with AMQP 1.0, three clients in four speak it, unless the queue needs exclusive consumers.
     private func choosesAMQP10(for queue: QueueRecord) -> Bool {
         simulation.options.hasAMQP10 && process.broker.oldestTopology.isEnabled(.amqp10)
             && !simulation.plan.profile(of: queue.name).isExclusive && !random.oneIn(4)
@@ -218,7 +215,7 @@ final class ClientPool {
         if ticks % 5 == 1 && hasOwnLoad { declareQueues() }
     }
 
-    /// Declares what is missing; the last queue only in the middle of the run.
+    /// Declares the missing queues. The last queue is declared only in the second half of the run.
     private func declareQueues() {
         if !(adminChannel?.isOpen ?? false) { adminChannel = openChannel() }
         guard let adminChannel, adminChannel.isSettled else { return }
@@ -242,7 +239,7 @@ final class ClientPool {
         }
         if plan.hasPair && !isPairBound && topology.queue("q2", vhost: "/") != nil { bindPair(adminChannel) }
         guard simulation.hasFaults, simulation.options.scenario == nil, random.oneIn(20) else { return }
-        // A queue that comes and goes: its group is created and removed again and again.
+        // One queue is declared and deleted repeatedly, so that Raft groups are created and removed under faults.
         if topology.queue(ClientPool.passing, vhost: "/") != nil {
             adminChannel.ask(.queueDelete(QueueDelete(queue: ClientPool.passing))) { _ in }
         } else if process.shard.topologyApplied.rawValue % 2 == 0 {

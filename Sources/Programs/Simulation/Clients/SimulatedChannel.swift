@@ -1,7 +1,7 @@
 import AMQP
 import Primitives
 
-/// A method, and the message that came with it if there was one.
+/// A method, with its message if it has content.
 struct ReceivedMethod {
     var method: Method
     var body = Bytes()

@@ -1,7 +1,7 @@
 import Primitives
 import QuorumQueue
 
-/// What a workload does over any protocol: publish with confirms, subscribe and settle.
+/// The operations that a workload needs from any protocol: publish with confirms, subscribe and settle.
 protocol SimulatedClient: AnyObject {
     /// Receives what the broker sends, until the client is closed.
     var onEvent: (ClientEvent) -> Void { get set }

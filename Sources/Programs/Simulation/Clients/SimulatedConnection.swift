@@ -6,7 +6,7 @@ import Primitives
 final class SimulatedConnection {
     let socket: SimulatedSocket
     let vhost: String
-    /// Whether the broker has said that it does not take publishes for now.
+    /// Whether the broker has sent `connection.blocked`.
     private(set) var isBlocked = false
     var process: SimulatedProcess { socket.process }
     private var channels: [SimulatedChannel] = []
@@ -15,7 +15,7 @@ final class SimulatedConnection {
 
     private static let channelLimit: UInt16 = 1_000
 
-    /// Connects as the user that every new cluster has.
+    /// Connects as `guest`.
     init(_ socket: SimulatedSocket, vhost: String = "/") {
         self.vhost = vhost
         self.socket = socket

@@ -6,8 +6,8 @@ import STOMPServer
 
 /// A `SimulatedClient` on a STOMP connection of its own. Receipts are its confirms.
 ///
-/// The client draws its protocol version, and an acknowledgement mode for each subscription. It does not wait for an
-/// answer before the next frame, and its frames reach the broker in pieces of any size.
+/// The client draws its protocol version, and an acknowledgement mode for each subscription. It pipelines its frames,
+/// which reach the broker in chunks of any size.
 final class SimulatedSTOMPClient: SimulatedConnectionClient {
     private enum State {
         case open
@@ -40,7 +40,7 @@ final class SimulatedSTOMPClient: SimulatedConnectionClient {
     private var simulation: Simulation { socket.process.simulation }
     private var version: STOMPVersion { parser.version }
 
-    /// Connects to the virtual host `/` as the user that every new cluster has. Fails if the broker accepts no client.
+    /// Connects to the virtual host `/` as `guest`. Fails if the broker accepts no client.
     init?(_ socket: SimulatedSocket, seed: UInt64) {
         guard let adapter = socket.connect(to: STOMPConnection.self, port: 61_613) else { return nil }
         self.socket = socket

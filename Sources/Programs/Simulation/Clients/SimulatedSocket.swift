@@ -10,9 +10,9 @@ final class SimulatedSocket: ConnectionTransport {
     private unowned let loop: GatewayLoop
     private let executor: SimulatedLoop
     private var adapter: (any ProtocolAdapter)?
-    /// What the client has written and the broker has not read. An AMQP 0-9-1 client writes whole frames.
+    /// The bytes that the client has written and the broker has not read. An AMQP 0-9-1 client writes whole frames.
     var output = ByteWriter()
-    /// What `sendInPieces` has not passed on yet.
+    /// The bytes that `sendInChunks` has not passed on yet.
     private var unsent: [UInt8] = []
     private var input = ByteWriter()
     private var isBrokerReading = true

@@ -16,7 +16,6 @@ final class Scheduler {
         var run: () -> Void
     }
 
-    /// A binary heap, the earliest first.
     private var heap: [Event] = []
     private var actions: [Action?] = []
     private var freeSlots: [Int] = []

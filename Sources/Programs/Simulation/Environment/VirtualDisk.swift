@@ -3,8 +3,7 @@ import Primitives
 /// An in-memory disk that loses unsynced data. At a power failure, each unsynced sector is independently kept, lost or
 /// torn, a file that grew may shrink, and only a prefix of the directory changes survives.
 ///
-/// What a process wrote survives the process: the page cache shows it to the next one, synced or not.
-/// Confined to the simulation's one thread.
+/// Written data survives a process crash in the page cache, synced or not. Only the simulation's thread uses a disk.
 final class VirtualDisk: Disk, @unchecked Sendable {
     struct File: Hashable, Sendable { let number: Int }
 
@@ -28,17 +27,16 @@ final class VirtualDisk: Disk, @unchecked Sendable {
     var failsNextSync = false
     /// The number of changes that succeed before power fails; nil for never.
     var changesLeft: Int?
-    /// Power has failed: nothing works until `crash`.
+    /// Whether power has failed. Operations then fail until `crash` is called.
     private(set) var isOff = false
     var onPowerLoss: () -> Void = {}
     /// The most bytes that all files together may take; nil for no limit.
     private var capacity: Int?
-    /// Failures that the process has met.
+    /// The numbers of errors that the disk has returned.
     private(set) var readErrors: UInt64 = 0
     private(set) var failedSyncs: UInt64 = 0
     /// For a planted bug: writes that equal the contents of the page cache are skipped.
     var skipsEqualWrites = false
-    /// For a planted bug.
     var skipsDirectorySyncs = false
 
     // MARK: Disk
@@ -189,7 +187,6 @@ final class VirtualDisk: Disk, @unchecked Sendable {
         }
     }
 
-    /// The number of free bytes.
     private var space: Int {
         guard let capacity else { return .max }
         return max(0, capacity - Set(names.values).reduce(0) { $0 + files[$1].bytes.count })
@@ -246,13 +243,13 @@ final class VirtualDisk: Disk, @unchecked Sendable {
         var directoryChanges = 0
     }
 
-    /// Power fails: what was not synced is lost, kept or torn.
+    /// Simulates a power failure: each unsynced sector is lost, kept or torn.
     func crash(_ random: inout SeededRandom) -> Loss {
         isOff = false
         changesLeft = nil
         var loss = Loss()
         for number in files.indices { loss.sectors += files[number].crash(&random) }
-        // A journal brings the directory's changes to the disk in their order.
+        // A journal makes directory changes durable in order.
         let kept = changes.isEmpty ? 0 : Int(random.next(below: UInt64(changes.count) + 1))
         loss.directoryChanges = changes.count - kept
         for change in changes[..<kept] { VirtualDisk.apply(change, to: &durableNames) }
@@ -264,7 +261,7 @@ final class VirtualDisk: Disk, @unchecked Sendable {
         return loss
     }
 
-    /// For a planted bug: the sectors of that range are not on the platter yet.
+    /// For a planted bug: marks the sectors of a range as not durable.
     func unsync(_ file: File, _ range: Range<Int>) { files[file.number].unsync(range) }
 
     func find(_ name: String) -> File? { names[name].map { File(number: $0) } }
@@ -276,7 +273,7 @@ final class VirtualDisk: Disk, @unchecked Sendable {
         Array(files[file.number].bytes[range.clamped(to: 0..<files[file.number].bytes.count)])
     }
 
-    /// Overwrites bytes in the page cache and on the platter, without growing the file.
+    /// Overwrites bytes in the page cache and on the medium, without growing the file.
     func impose(_ bytes: [UInt8], on file: File, at offset: Int, except spared: Range<Int>? = nil) {
         for (position, byte) in zip(offset..., bytes) where position < files[file.number].bytes.count {
             if spared?.contains(position) ?? false { continue }

@@ -1,6 +1,6 @@
 import Primitives
 
-/// A file of the virtual disk: what the page cache shows, and what of it is not on the platter.
+/// A file of the virtual disk: its contents in the page cache, and the sectors that are not durable yet.
 struct VirtualFile {
     /// A sector that was written since it was last synced.
     private struct DirtySector {
@@ -12,7 +12,6 @@ struct VirtualFile {
 
     var bytes: [UInt8] = []
     private var dirty: [Int: DirtySector] = [:]
-    /// Length at the last sync.
     private var durableLength = 0
     /// The sectors whose reads fail.
     private var unreadable: Set<Int> = []
@@ -65,7 +64,7 @@ struct VirtualFile {
         for number in VirtualFile.sectors(range) { dirty[number] = DirtySector(before: []) }
     }
 
-    /// Power fails. Returns how many sectors were lost or torn.
+    /// Simulates a power failure, and returns how many sectors were lost or torn.
     mutating func crash(_ random: inout SeededRandom) -> Int {
         guard !dirty.isEmpty || durableLength != bytes.count else { return 0 }
         let size = VirtualDisk.sector

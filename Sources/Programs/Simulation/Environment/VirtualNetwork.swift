@@ -1,7 +1,7 @@
 import Primitives
 import Replication
 
-/// The connections between all pairs of nodes, and what is wrong with them.
+/// The connections between all pairs of nodes, and their faults.
 final class VirtualNetwork {
     /// The kernel closes a connection whose data is not acknowledged for this long (`TCP_USER_TIMEOUT`).
     private static let userTimeout = Interval.seconds(10)
@@ -10,7 +10,7 @@ final class VirtualNetwork {
     private let size: Int
     /// The peer link of each pair of nodes; see `pairIndex`.
     private var peerLinks: [VirtualPeerLink?]
-    /// By ordered pair: the number of partitions that silence this direction.
+    /// The number of active partitions in each direction, by `pairIndex`.
     private var cuts: [Int]
     /// The number of active faults that prevent data connections, for each pair of nodes.
     private var dataLinkPartitions: [Int]
@@ -143,7 +143,7 @@ final class VirtualNetwork {
 
     private func arrive(_ payload: Bytes, at time: Instant, end: Int, shard: Int, over link: VirtualPeerLink) {
         var time = time
-        // One of several connections is held up now and then.
+        // With a connection for each shard, one of them is sometimes delayed.
         if link.route(of: link.ends[end]) != nil && random.oneIn(32) {
             time = time + .microseconds(random.next(below: 5_000))
         }
@@ -188,7 +188,7 @@ final class VirtualNetwork {
         for end in 0...1 { notify(link, end, isReset: isSuspect) }
     }
 
-    /// Silently drops all further packets of the connection that a shard uses, like a forgetful firewall.
+    /// Silently drops all further packets of a shard's connection, like a firewall that has lost its state.
     /// Heartbeats, the other connections and new ones still work.
     func dropConnection(_ a: NodeID, _ b: NodeID, shard: Int) {
         guard let link = peerLinks[pair(a, b)], link.isUsable else { return }
@@ -238,7 +238,7 @@ final class VirtualNetwork {
         let process = link.ends[end]
         let far = link.ends[1 - end]
         guard !isCut(far.node, process.node) else {
-            // What is sent again after the partition is answered with a reset.
+            // After the partition, a retransmission is answered with a reset.
             simulation.scheduler.after(.milliseconds(200)) { [unowned self] in
                 if process.isAlive && !link.isClosed[end] { notify(link, end, isReset: isReset) }
             }
@@ -252,7 +252,7 @@ final class VirtualNetwork {
         }
     }
 
-    /// A process is gone. Its kernel closes its connections, unless the machine is gone too.
+    /// Handles a crash. The kernel closes the process's connections, unless the machine has lost power.
     func lost(_ process: SimulatedProcess, isMachine: Bool) {
         for other in 1...UInt16(size) where NodeID(other) != process.node {
             guard let link = peerLinks[pair(process.node, NodeID(other))], link.ends.contains(where: { $0 === process })
@@ -278,7 +278,7 @@ final class VirtualNetwork {
         disturbances[pair(a, b)] = max(disturbances[pair(a, b)], simulation.now, heartbeat, message)
     }
 
-    /// Whether two nodes have been connected since `start`, and nothing was wrong between them.
+    /// Whether two nodes have been connected since `start`, without a network fault between them.
     func isCalm(_ a: NodeID, _ b: NodeID, since start: Instant) -> Bool {
         guard let link = peerLinks[pair(a, b)], link.isUsable, link.isUp[0], link.isUp[1], !isCut(a, b), !isCut(b, a),
             slowness[pairIndex(a, b)] == 1, slowness[pairIndex(b, a)] == 1

@@ -13,7 +13,7 @@ final class VirtualPeerLink {
     var isUp = [false, false]
     /// Whether each end has closed the peer link, or knows that it is broken.
     var isClosed = [false, false]
-    /// Nothing that is sent arrives any more.
+    /// Whether the link drops everything that is sent from now on.
     var isBroken = false
     /// Whether the data in flight to each end still arrives after the break.
     var deliversLeftovers = [false, false]
@@ -44,7 +44,7 @@ final class VirtualPeerLink {
     func route(of process: SimulatedProcess) -> PeerRoute? {
         guard !ends[0].workers.isEmpty, ends[0].workers.count == ends[1].workers.count else { return nil }
         var route = PeerRoute(peer: other(than: process).identity, attempt: began.nanoseconds)
-        // Only releases that open them on first use have workers here.
+        // Every simulated release with workers opens their connections on first use.
         route.opensOnUse = true
         return route
     }

@@ -7,17 +7,16 @@ struct Volume {
     var atlas = FaultAtlas()
     /// The ID of the data directory; nil before the first start.
     var store: StoreID?
-    /// The number of the last start on this disk.
+    /// The incarnation of the last start on this disk.
     var incarnation = Incarnation(0)
-    /// Whether the disk was ever damaged.
     var isSuspect = false
     /// Whether the log has lost records that cannot be identified.
     var hasLostRecords = false
     /// The identity files (`store`) in which one of the two copies is damaged.
     var damagedIdentities: Set<VirtualDisk.File> = []
-    /// The lowest number for the next start, which a server keeps in `NextStart`.
+    /// The lowest incarnation for the next start, which a server keeps in `NextStart`.
     var leastIncarnation = Incarnation(1)
-    /// Whether the files were copied from another disk, which a server tells by its `DirectoryStamp`.
+    /// Whether the files were copied from another disk, which a server detects by its `DirectoryStamp`.
     var isCopy = false
     /// Whether `warren recover` has run since the last start.
     var isTrusted = false

@@ -5,13 +5,13 @@ import Replication
 final class WallClocks {
     /// The start of the simulation, in milliseconds since 1970.
     private static let begin: UInt64 = 1_800_000_000_000
-    /// Milliseconds that a clock is behind at most.
+    /// The most milliseconds by which a clock may be behind.
     static let slowness: UInt64 = 3_600_000
     /// The time of the slowest possible clock at the start.
     static let epoch = begin - slowness
 
     private let scheduler: Scheduler
-    /// How far each node's clock is ahead of one that is `slowness` behind.
+    /// How far each node's clock is ahead of the slowest possible clock.
     private var skews: [UInt64]
     /// The previous skews of clocks that were recently set back.
     private var remembered: [(node: NodeID, skew: UInt64)] = []

@@ -109,7 +109,7 @@ struct DiskDamage {
 
     // MARK: Misdirected writes
 
-    /// A write that was reported as synced, and what stood in its place before.
+    /// A write that was reported as synced, and the bytes that it overwrote.
     struct Misdirection {
         var file: VirtualDisk.File
         var segment: UInt32
@@ -117,8 +117,8 @@ struct DiskDamage {
         var before: [UInt8]
     }
 
-    /// Moves a write to another offset or another segment. This takes effect only now, when the page cache has evicted
-    /// the data and the next write attests it.
+    /// Moves a write to another offset or another segment. This is called only after the next write has been synced,
+    /// because a crash before that would make the damage look like a torn write.
     func misdirect(_ write: Misdirection, next: Range<Int>?) {
         let atlas = simulation.atlas(of: node)
         guard node == simulation.damagedNode, let site = atlas.site(of: write.range.lowerBound, in: write.segment),
@@ -166,7 +166,7 @@ struct DiskDamage {
 
     // MARK: Planted bugs
 
-    /// Prepares the disk for the planted bugs that act during a start.
+    /// Prepares the disk for the planted bugs that act during recovery.
     func plantBeforeStart() {
         disk.skipsEqualWrites = simulation.plant == .pageCacheTrusted
         disk.skipsDirectorySyncs = simulation.plant == .directoryNotSynced

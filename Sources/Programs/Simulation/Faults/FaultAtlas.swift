@@ -12,7 +12,7 @@ struct FaultAtlas {
     struct Segment {
         var number: UInt32
         var frames: [Frame] = []
-        /// Footer and trailer.
+        /// The byte range of the footer and the trailer.
         var footer: Range<Int>?
         var isFooterDamaged = false
         var isHeaderDamaged = false
@@ -33,7 +33,7 @@ struct FaultAtlas {
         return "segment-" + String(repeating: "0", count: 10 - digits.count) + digits
     }
 
-    // MARK: What lies where
+    // MARK: Locations
 
     mutating func synced(_ range: Range<Int>, of segment: UInt32, isFooter: Bool) {
         if segments.last.map({ $0.number < segment }) ?? true { segments.append(Segment(number: segment)) }
@@ -56,18 +56,18 @@ struct FaultAtlas {
 
     func range(of site: FrameSite) -> Range<Int> { segments[site.segment].frames[site.frame].range }
 
-    // MARK: What may be damaged
+    // MARK: Limits on damage
 
     /// Whether every record can still be identified if this whole log frame is damaged.
     func mayDamage(_ site: FrameSite) -> Bool {
         let segment = segments[site.segment]
         guard !segment.isFooterDamaged else { return false }
-        // The footer has the identity of everything in the segment.
+        // The footer identifies every record in the segment.
         if segment.footer != nil { return true }
         if segment.frames[site.frame].isDamaged { return site.frame + 1 < segment.frames.count }
         guard site.frame + 1 < segment.frames.count, !segment.frames[site.frame + 1].isDamaged else { return false }
         if site.frame > 0 { return !segment.frames[site.frame - 1].isDamaged }
-        // The first frame attests the last one of the segment before.
+        // The first frame holds the sync marker of the previous segment's last frame.
         return site.segment == 0 || !segments[site.segment - 1].isFooterDamaged
     }
 
@@ -87,7 +87,7 @@ struct FaultAtlas {
         }
     }
 
-    /// Segments all of whose frames may be damaged.
+    /// The segments with an intact footer. All of their frames may be damaged.
     var sealed: [Int] { segments.indices.filter { segments[$0].footer != nil && !segments[$0].isFooterDamaged } }
 
     mutating func damageFrame(_ site: FrameSite) { segments[site.segment].frames[site.frame].isDamaged = true }

@@ -3,8 +3,8 @@ import Primitives
 import Replication
 import Topology
 
-/// Which faults a seed has, and how often: drawn at random for each seed (swarm testing, Groce et al. 2012), so that
-/// some seeds are about one fault only and others about all of them.
+/// The faults of a run and their frequencies. Each seed draws its own subset (swarm testing, Groce et al. 2012), so
+/// that some seeds concentrate on one fault and others combine all of them.
 struct FaultPlan {
     /// The mean time between two crashes; nil for never. The other optional intervals work the same way.
     var crash: Interval?
@@ -15,23 +15,23 @@ struct FaultPlan {
     var linkReset: Interval?
     var slowDisk: Interval?
     var slowLink: Interval?
-    /// Something on the disk of one node is damaged; see `FaultAtlas`.
+    /// A structure on one node's disk is corrupted; see `FaultAtlas`.
     var damage: Interval?
-    /// Damage may also be sectors that are overwritten or cannot be read.
+    /// Whether damage includes overwritten and unreadable sectors, besides flipped bits.
     var hasUnreadableSectors = false
-    /// One write in so many of the damaged node goes elsewhere; 0 for never.
+    /// One in this many writes of the damaged node is misdirected; 0 for none.
     var misdirection: UInt64 = 0
-    /// A read fails and succeeds when it is tried again.
+    /// A read fails, and succeeds when it is retried.
     var readErrors: Interval?
     var syncFailure: Interval?
     var diskStall: Interval?
-    /// Power fails while something is written, between any two changes of the disk.
+    /// Power fails between two operations on a disk.
     var powerLoss: Interval?
     /// The relative frequencies of damage to footers, headers, the identity file, entries and any log frame.
     var damageWeights: [UInt64] = []
     /// A disk runs out of space for a while.
     var fullDisk: Interval?
-    /// A disk is lost, with everything on it, and another takes its place.
+    /// A disk is replaced by an empty one.
     var diskLoss: Interval?
     /// A member is removed from its group and added again.
     var memberRemoval: Interval?
@@ -39,33 +39,33 @@ struct FaultPlan {
     var move: Interval?
     /// A process stops gracefully, after transferring its leaderships.
     var stop: Interval?
-    /// A leader hands a group over to any voter.
+    /// A leader transfers its leadership to a random node.
     var transfer: Interval?
     var clocks = ClockFaults()
-    /// The packets of one data connection are dropped from now on, while heartbeats arrive.
+    /// A data connection silently drops all further packets, while heartbeats still arrive.
     var connectionDrop: Interval?
     /// One in this many new leaders gets a fault soon after its election; 0 for none.
     var newLeaderFaultOdds: UInt64 = 0
     /// A new leader's messages are dropped, and its node fails at its first commit, so that the replicas' logs diverge.
     var divergesLogs = false
-    /// A process starts on its own disk under another node's number.
+    /// A process starts on its own disk with another node's ID.
     var wrongNodeID: Interval?
-    /// No data connection can be made between nodes that hear each other.
+    /// Two nodes exchange heartbeats, but cannot open a data connection.
     var dataLinkPartition: Interval?
     /// An operator stops a node when `check quorum` allows it, often during a `dataLinkPartition`.
     var maintenance: Interval?
     /// A queue's replica is removed from a node and added again, while that node gets no metadata updates.
     var readmission: Interval?
-    /// The same metadata objects are created and deleted repeatedly, through changing nodes.
+    /// `MetadataRounds` creates and deletes the same metadata objects through changing nodes.
     var rounds: Interval?
     /// Queues are declared through one node, published to through another, and deleted.
     var freshQueues: Interval?
     var leasedQueues: Interval?
     /// A policy is set and cleared, and messages are rejected under it.
     var policies: Interval?
-    /// Messages go to `q1` and `q2` at once.
+    /// Whether an exchange routes some messages to both `q1` and `q2`.
     var hasPair = false
-    /// What is in `q2` is moved to `q1` in transactions.
+    /// Whether a `QueueMover` moves the messages of `q2` to `q1` in transactions.
     var hasMoves = false
     var disks = DiskFaults()
     /// The Raft messages per thousand that are dropped, duplicated or reordered.
@@ -95,17 +95,16 @@ struct FaultPlan {
     /// The arguments and client behaviour of each queue; empty if all queues are plain.
     var profile: [QueueProfile] = []
     var largestPadding: UInt64 = 256
-    /// Requests for counts among a thousand operations.
+    /// The number of requests for message counts in a thousand client operations.
     var reads: UInt64 = 30
     /// Mean time between two bursts of client operations of one node.
     var operation = Interval.milliseconds(32)
-    /// The most operations in a burst, about twice the mean. It is 1 for clients that wait for each answer.
+    /// The largest number of operations in a burst. It is 1 for clients that wait for each answer.
     var burst: UInt64 = 1
 
     /// The feature level of the release with which the cluster starts.
     var featureLevel = FeatureLevel.newest
 
-    /// No disk is damaged, lost or away.
     var keepsDisks: Bool { damage == nil && diskLoss == nil && disks == DiskFaults() }
     /// Whether the plan has faults that affect one disk at a time, until its node has fully recovered.
     var harmsOneDisk: Bool { damage != nil || diskLoss != nil || disks.away != nil || disks.copies != nil }
@@ -230,11 +229,11 @@ struct FaultPlan {
         if !random.oneIn(4) { profile = (0..<queues).map { _ in QueueProfile(&random) } }
         if hasMoves && !profile.isEmpty {
             if profile.count > 1 { profile[1].isExclusive = false }
-            // The target is full now and then, not for ever.
+            // The target of the moves may be full at times, but never permanently.
             profile[0].arguments["x-max-length"] = random.oneIn(2) ? .int64(8) : nil
             profile[0].arguments["x-max-length-bytes"] = nil
         }
-        // Bugs below the queue rules show sooner if every message stays until it is consumed.
+        // Bugs below the gateway show sooner without queue arguments, as every message then stays until consumed.
         if !(plant?.isBrokers ?? true) { profile = [] }
         // The total load does not depend on the number of nodes.
         operation = Interval(nanoseconds: operation.nanoseconds * UInt64(nodes) / 3)
@@ -247,7 +246,7 @@ struct FaultPlan {
             nodes = 5
             freshQueues = .milliseconds(50)
         case .boundBeforeFence, .staleRouteConfirmed:
-            // A binding round cuts a node off only while nothing else disturbs the cluster.
+            // `BindingRounds` partitions a node only while the cluster has no other fault.
             prepareForScript()
             for fault in [\FaultPlan.crash, \.crashAll, \.pause, \.partition, \.linkReset, \.powerLoss, \.stop] {
                 self[keyPath: fault] = nil
@@ -308,7 +307,7 @@ struct FaultPlan {
         damage = nil
         misdirection = 0
         diskLoss = nil
-        // The checker keeps all entries in memory, to rewind to those that survive.
+        // Small messages save memory: the checker keeps all entries, so that it can rewind to the surviving ones.
         if disks.losesEntries { largestPadding = 256 }
     }
 }
@@ -316,33 +315,33 @@ struct FaultPlan {
 struct ClockFaults {
     /// The mean time between two jumps of a clock, forward or back; nil for never.
     var jump: Interval?
-    /// The most milliseconds by which a jump puts a clock ahead.
+    /// The largest skew of a clock that jumps ahead, in milliseconds.
     var largestSkew: UInt64 = 60_000
     /// Whether clocks may be up to an hour behind, especially those of replacement machines.
     var mayBeSlow = false
 }
 
-/// Faults of whole disks, other than a single loss. A seed has at most one kind.
+/// Faults of whole disks, other than the loss of a single disk. A seed has at most one kind.
 struct DiskFaults: Equatable {
-    /// A node starts on an empty disk, and gets its own back later.
+    /// A node starts on an empty disk because its own is not mounted. Its own disk returns later.
     var away: Interval?
-    /// While a disk is away, another one is permanently lost.
+    /// While one disk is unmounted, another is permanently lost.
     var losesAnother = false
-    /// A disk is put back to an older copy of itself.
+    /// A disk is rolled back to an older copy.
     var copies: Interval?
-    /// An operator replaces one disk after the other, as the probes allow it.
+    /// An operator replaces all disks in turn, as the health checks allow.
     var renewal: Interval?
-    /// Most disks are lost for good.
+    /// A majority of the disks is permanently lost.
     var majority: Interval?
 
-    /// A disk is put back while the only node that could notice is down.
+    /// A disk is rolled back while the only node that could detect the rollback is down.
     var unwitnessedCopies: Interval?
     /// An operator restores all disks from older copies.
     var areAllRestored = false
 
-    /// Whether committed entries may leave the cluster's history.
+    /// Whether committed entries may be lost.
     var losesEntries: Bool { majority != nil || unwitnessedCopies != nil || areAllRestored }
-    /// Whether nothing else may be wrong with a disk.
+    /// Whether these faults exclude disk damage and the loss of single disks.
     var needsOthersWhole: Bool { losesAnother || renewal != nil || losesEntries }
 }
 

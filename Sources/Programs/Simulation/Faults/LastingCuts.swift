@@ -2,7 +2,7 @@ import Primitives
 import Replication
 import Topology
 
-/// Keeps one peer link cut, or two, or all but a ring. Every node has to confirm a message, or tell its client why not.
+/// Cuts one peer link, or two, or all but a ring. Every node must then confirm a publish or block its publisher.
 struct LastingCuts {
     static let invariant = "nodes answer"
     private static let probeTime = Interval.seconds(5)
@@ -50,7 +50,7 @@ struct LastingCuts {
         simulation.nodes.map { (simulation.random.next(), $0) }.sorted(by: <).map(\.1)
     }
 
-    /// Every node keeps its links to a majority.
+    /// Chooses the links to cut, so that every node stays linked to a majority.
     private func chooseLinks() -> [(NodeID, NodeID)] {
         let nodes = shuffledNodes()
         switch simulation.random.next(below: 3) {

@@ -1,7 +1,7 @@
 import Gateway
 import Primitives
 
-/// The windows, budgets and memory limits of a run. Some seeds shrink them, so that a short run reaches their edges.
+/// The windows, budgets and memory limits of a run. Some seeds shrink them, so that a short run reaches them.
 struct LimitPlan {
     /// The limit on copying by compaction, in bytes per second.
     private(set) var relocationRate = 32 << 20
@@ -28,7 +28,7 @@ struct LimitPlan {
         }
         guard random.oneIn(4) else { return }
         memoryPressure = .milliseconds(2_000 + random.next(below: 10_000))
-        // All budgets for clients then have this size. A few job keys fill the smaller limits.
+        // Every memory budget for clients then has this size. A few job keys exceed the smaller memory limits.
         configuration.resourceLimits.minShare = 2 << (10 + random.next(below: 8))
         for node in 1...UInt16(nodes) { memory[NodeID(node)] = random.pick(400, 800, 6_400, 100_000) }
     }

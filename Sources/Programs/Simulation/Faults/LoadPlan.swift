@@ -2,16 +2,16 @@ import PeerLink
 import Primitives
 import Replication
 
-/// How slow the processors and disks of a run are, and how many idle queues they host.
+/// The speed of a run's processors and disks, and its number of idle queues.
 struct LoadPlan {
     /// The time that a loop needs for one peer message, log record or change of leader. A real core needs about 20 µs.
     var workCost = Interval.zero
     var idleQueues = 0
-    /// The bytes per second that each node's disk writes. A missing one has no limit.
+    /// The write throughput of each node's disk, in bytes per second. Other nodes have no limit.
     var diskRates: [NodeID: UInt64] = [:]
     /// Whether every write and sync takes exactly the planned time, and no client or thread is slow.
     var isSteady = false
-    /// Whether the random clients rest from the first confirm until the final phase, which leaves the disks idle.
+    /// Whether the random clients pause from the first confirm until the final phase, which leaves the disks idle.
     var clientsRest = false
     var limits = LimitPlan()
     var knownStoresInterval = Interval.zero
@@ -42,7 +42,7 @@ extension FaultPlan {
             disks = DiskFaults()
         }
         if options.plant != .fixedStallLimit { shard.fit(failureTimeout: options.liveness.minimumSilence) }
-        // With long leases, a node that is cut off still has its own when the others have noticed the cut.
+        // With long leases, a partitioned node still holds its lease when the others have noticed the partition.
         if options.plant == .boundBeforeFence || options.plant == .declaredBeforeFence {
             shard.fit(failureTimeout: .seconds(1))
         }
@@ -53,13 +53,13 @@ extension FaultPlan {
 
     private mutating func drawLimits(_ options: SimulationOptions) {
         var random = SeededRandom(seed: options.seed ^ 0x11_A175_5EED)
-        // A disk is put back only when the others have saved their evidence of its later writes.
+        // A rollback needs the peers' saved evidence of the disk's later writes, so such runs save it more often.
         let intervals: [UInt64] = disks.copies == nil ? [500, 5_000] : [100, 100, 1_000]
         load.knownStoresInterval = .milliseconds(random.element(of: intervals) ?? 0)
         if options.isRandom { load.limits = LimitPlan(nodes: nodes, &random) }
     }
 
-    /// No planted bug needs these conditions, so they have their own generator and leave the other draws alone.
+    /// Draws from a separate generator, so that these conditions do not change the other faults of a seed.
     private mutating func drawLoad(seed: UInt64) {
         var random = SeededRandom(seed: seed ^ 0x10AD_5EED)
         if random.oneIn(3) { load.workCost = .microseconds(1 + random.next(below: 40)) }

@@ -1,9 +1,8 @@
 import Primitives
 import Replication
 
-/// Simulates operators who stop nodes and replace disks whenever the health checks allow it, without the checker's
-/// knowledge of the cluster. It also severs data connections between nodes that still exchange heartbeats, which is
-/// the situation that those checks are most likely to misjudge.
+/// Simulates operators who stop nodes and replace disks whenever the health checks allow it. It also blocks the data
+/// connections between nodes that still exchange heartbeats, which the health checks are most likely to misjudge.
 final class OperatorActions {
     private unowned let simulation: Simulation
     private var renewals: UInt64 = 0
@@ -25,7 +24,7 @@ final class OperatorActions {
         return simulation.random.oneIn(2) ? others : [others[Int(simulation.random.next(below: UInt64(others.count)))]]
     }
 
-    /// The data connections between nodes cannot be made for a while; heartbeats go on.
+    /// Blocks the data connections between a node and `others` for a while. Heartbeats continue.
     private func partitionDataLinks(_ node: NodeID, _ others: [NodeID], for time: Interval) {
         simulation.trace.note(node, "severed", UInt64(others.count), 0)
         for other in others { simulation.network.partitionDataLinks(node, other) }
@@ -37,7 +36,7 @@ final class OperatorActions {
         }
     }
 
-    // MARK: Probes
+    // MARK: Health checks
 
     /// Returns the groups that would lose their majority if the node stopped, as `check quorum` does.
     private func groupsThatNeed(_ process: SimulatedProcess) -> [GroupID] {
@@ -56,7 +55,7 @@ final class OperatorActions {
 
     // MARK: Rolling disk replacement
 
-    /// Replaces the disk of the next node once the one before is ready, and the next one is not needed.
+    /// Replaces the next node's disk, once the previous node is ready and no quorum needs the next one.
     private func renewNextDisk() {
         let node = NodeID(UInt16(renewals % UInt64(simulation.size)) + 1)
         let previous = NodeID(UInt16((renewals + UInt64(simulation.size) - 1) % UInt64(simulation.size)) + 1)
@@ -69,8 +68,7 @@ final class OperatorActions {
         simulation.replaceDisk(of: node)
     }
 
-    /// Whether no group is removing a member or lacks one, as an operator would ensure before replacing a disk. Members
-    /// on `exempt` are left for the health checks to judge.
+    /// Whether every group has all of its members outside `exempt`. The health checks alone judge the exempt nodes.
     private func isComplete(but exempt: [NodeID]) -> Bool {
         simulation.expectedGroups.allSatisfy { group in
             let others = simulation.members(of: group).filter { !exempt.contains($0) }
@@ -136,7 +134,7 @@ final class OperatorActions {
         }
     }
 
-    /// Whether the running nodes and their network have had no fault since `start`, except severed peer links.
+    /// Whether the running nodes and their network have had no fault since `start`, except blocked data connections.
     private func isCalm(since start: Instant) -> Bool {
         simulation.processes.allSatisfy { one in
             simulation.isCalm(one, since: start)

@@ -23,7 +23,7 @@ extension PlantedBug {
         case .changeBeforeBarrier: "change after commit"
         case .twoChangesAtOnce: "one change at a time"
         case .learnerCounts, .removedLeaderCountsItself, .unwrittenEntryCounts, .dismissedCopyCounts: "commit quorum"
-        // Groups keep counting on the lost data directory, so they never admit its replacement as a voter.
+        // Groups still count the lost data directory as a voter, so they never admit its replacement.
         case .emptyStoreVotes: "liveness"
         case .leaderNotHeldOnTo, .noPreVote: "elections have a cause"
         case .matchingEntriesTruncated: "acknowledged entries stay"
@@ -112,7 +112,6 @@ extension PlantedBug {
         }
     }
 
-    /// Whether a failure proves that the check for this bug works. A failure of any other invariant does not: it may be
-    /// a side effect of the bug, or have nothing to do with it.
+    /// Whether the bug's own invariant has failed. Any other failure may be a side effect, or unrelated to the bug.
     package func isCaught(by failure: SimulationFailure) -> Bool { failure.invariant == invariant }
 }

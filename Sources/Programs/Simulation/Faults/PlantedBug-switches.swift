@@ -178,16 +178,13 @@ extension PlantedBug {
         }
     }
 
-    /// Whether only a STOMP client can reach the bug.
     var needsSTOMP: Bool { self == .receiptBeforeConfirm || self == .ackAcrossSubscriptions }
 
-    /// Whether only a `TransactionalMover` can reach the bug.
     var needsTransactions: Bool { self == .committedDespiteRefusal || self == .committedAfterTimeout }
 
-    /// Whether only an AMQP 1.0 client can reach the bug.
     var needsAMQP10: Bool { [.linkCreditIgnored, .acceptedBeforeStore, .drainedWithoutQueue].contains(self) }
 
-    /// Whether the bug lies above the queues, and so needs the full client workload.
+    /// Whether the bug is in the gateway or the queue host, and so needs the full client workload.
     var isBrokers: Bool { brokerBug != nil || self == .leaseNotSealed }
 
     func queueBug(of node: NodeID) -> QueueBug? {

@@ -1,4 +1,4 @@
-/// A bug that the simulator can put into a cluster, to show that it would find it.
+/// A deliberate bug that the simulator can activate, to prove that its checks detect it.
 package enum PlantedBug: String, CaseIterable, Sendable {
     /// Term and vote never reach the disk: a restarted node votes a second time in a term.
     case voteNotPersisted = "vote-not-persisted"
@@ -8,11 +8,11 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case ackBeforeFsync = "ack-before-fsync"
     /// A snapshot omits the queue's client sessions, so that resent commands are applied again.
     case snapshotForgetsSessions = "snapshot-forgets-sessions"
-    /// A snapshot does not name the last of the entries that its state refers to.
+    /// A snapshot's list of live entries omits the last one.
     case liveEntryDropped = "live-entry-dropped"
-    /// A segment's footer is on the disk before the last frame that it vouches for.
+    /// A segment's footer becomes durable before the last log frame that it describes.
     case footerBeforeData = "footer-before-data"
-    /// Relocated copies count as durable before fdatasync returned, so that their segment goes too early.
+    /// Relocated copies count as durable before fdatasync has returned, so their old segment is deleted too early.
     case relocationBeforeFsync = "relocation-before-fsync"
     /// Recovery mistakes damage for a torn tail, and truncates the log at the first bad frame.
     case damageCut = "damage-cut"
@@ -22,31 +22,31 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case transferTakenForLoss = "transfer-taken-for-loss"
     /// A failed fdatasync is retried, and the retry's success is trusted.
     case failedSyncRetried = "failed-sync-retried"
-    /// Recovery does not rewrite the last log frame, and so takes the page cache's contents for durable.
+    /// Recovery does not rewrite the last log frame, and so treats the page cache's contents as durable.
     case pageCacheTrusted = "page-cache-trusted"
     /// A new leader changes the members before it has committed an entry of its term (the bug of July 2015).
     case changeBeforeBarrier = "change-before-barrier"
-    /// A leader changes the members while the change before is not committed.
+    /// A leader proposes a membership change while the previous one is uncommitted.
     case twoChangesAtOnce = "two-changes-at-once"
     /// A learner counts when entries are committed.
     case learnerCounts = "learner-counts"
-    /// A leader that its group's members do not include any more counts itself.
+    /// A leader that was removed from the configuration still counts itself towards the quorum.
     case removedLeaderCountsItself = "removed-leader-counts-itself"
     /// An empty data directory votes in place of the lost one.
     case emptyStoreVotes = "empty-store-votes"
-    /// The completed write of an entry that was overwritten counts for the entry in its place (ra #516).
+    /// The completed write of an overwritten entry counts for the entry that has replaced it (ra #516).
     case overwrittenWriteCounts = "overwritten-write-counts"
-    /// A leader counts, and so commits and confirms, what its own disk does not have yet (etcd #14370).
+    /// A leader counts itself towards the quorum for entries that are not on its disk yet (etcd #14370).
     case unwrittenEntryCounts = "unwritten-entry-counts"
-    /// A voter that hears its leader helps to elect another.
+    /// A voter grants its vote to a candidate although it is in contact with a leader.
     case leaderNotHeldOnTo = "leader-not-held-on-to"
-    /// A node that hears no leader enters a new term without asking first, and disturbs the others when it is back.
+    /// A node starts an election without a pre-vote, and so deposes the leader when it rejoins.
     case noPreVote = "no-pre-vote"
     /// A stale or short append truncates the matching entries after it.
     case matchingEntriesTruncated = "matching-entries-truncated"
     /// A follower adopts the leader's commit index beyond the entries that are known to match.
     case unverifiedCommit = "unverified-commit"
-    /// Votes are granted without a look at the candidate's log.
+    /// Votes are granted without comparing the candidate's log.
     case blindVote = "blind-vote"
     /// A data connection is kept although its watchdog finds it silent.
     case silentConnectionKept = "silent-connection-kept"
@@ -76,19 +76,19 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case resentCommandsRepeated = "resent-commands-repeated"
     /// A command reopens its expired client session, so that resent commands are applied again.
     case expiredSessionRevived = "expired-session-revived"
-    /// A new term does not reach the disk as long as no vote is given in it.
+    /// A new term is not persisted until a vote is cast in it.
     case termNotPersisted = "term-not-persisted"
     /// New files and names are not synced with their directory.
     case directoryNotSynced = "directory-not-synced"
     /// A snapshot stores unacknowledged messages as if they had never been delivered.
     case snapshotForgetsDeliveries = "snapshot-forgets-deliveries"
-    /// A change of the metadata that is sent again takes effect again.
+    /// A resent metadata request takes effect a second time.
     case requestRepeated = "request-repeated"
     /// The acknowledgements of a removed replica count for its successor.
     case dismissedCopyCounts = "dismissed-copy-counts"
     /// A process's acknowledgements count for the node's next process, without a check for a rolled-back disk.
     case olderCopyTrusted = "older-copy-trusted"
-    /// A node derives its incarnation (start number) only from its disk, and so reuses one after a rollback.
+    /// A node derives its incarnation only from its disk, and so reuses one after a rollback.
     case incarnationReused = "incarnation-reused"
     /// A replaced data directory is refused at once, even if a group still needs it.
     case awayDiskRetired = "away-disk-retired"
@@ -100,23 +100,23 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case oldMetadataTrusted = "old-metadata-trusted"
     /// A queue's refusal does not reach the publisher.
     case refusalForgotten = "refusal-forgotten"
-    /// A transaction takes messages from their queue before what it publishes is stored elsewhere.
+    /// A transaction settles its deliveries before its publishes are stored in their queues.
     case settledBeforeStored = "settled-before-stored"
-    /// A dead letter is settled before its queue has it.
+    /// A dead letter is settled before its target queue has stored it.
     case buriedEarly = "buried-early"
     /// A dead letter is settled although its target queue has refused it.
     case refusedLetterSettled = "refused-letter-settled"
-    /// A dead letter gets another number when it is sent again after a failover.
+    /// A dead letter gets a new publishing ID when it is resent after a failover.
     case lettersRenumbered = "letters-renumbered"
     /// The conditions of a queue deletion are checked against stale counts.
     case deletionNotSealed = "deletion-not-sealed"
     /// An auto-delete or expiring queue accepts consumers while its deletion is being committed.
     case leaseNotSealed = "lease-not-sealed"
-    /// A change of the metadata is answered when one node has it.
+    /// A metadata change is answered as soon as one node has applied it.
     case answeredByOne = "answered-by-one"
     /// A node that saw a data directory's later writes joins nodes that have continued from its restored copy.
     case historiesMerged = "histories-merged"
-    /// A heartbeat connection whose handshake ends late replaces a newer one, so its sender seems to have lost frames.
+    /// A late handshake replaces a newer heartbeat connection, so the sender's disk appears to be rolled back.
     case lateConnectionOpens = "late-connection-opens"
     /// A metadata change is answered when the other nodes' main loops have applied it, before their other loops have.
     case answeredForMainLoop = "answered-for-main-loop"
@@ -126,7 +126,7 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case declaredBeforeFence = "declared-before-fence"
     /// A binding is answered before the leases of the nodes that missed it have expired.
     case boundBeforeFence = "bound-before-fence"
-    /// A node that returns confirms the messages that it routed without a binding that it had missed.
+    /// After a partition, a node confirms the messages that it routed without a binding that it had missed.
     case staleRouteConfirmed = "stale-route-confirmed"
     /// The receipt of a STOMP SEND is written before the message is confirmed.
     case receiptBeforeConfirm = "receipt-before-confirm"
@@ -142,24 +142,23 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case installWithoutRecords = "install-without-records"
     /// Retention by size removes more than the limit requires.
     case trimTooMuch = "trim-too-much"
-    /// A replica serves the records that follow damaged ones in their place.
+    /// A replica serves later records in place of damaged ones.
     case readPastGap = "read-past-gap"
     /// A member that leaves a stream deletes its files before the leader has verified its own.
     case releaseUnverified = "release-unverified"
     /// A follower that gets no entries of a stream keeps its consumers waiting.
     case readersKeptWaiting = "readers-kept-waiting"
-    /// A queue stores a message again that a shovel repeats.
+    /// A queue does not deduplicate the messages that a shovel resends.
     case shovelRepeatStored = "shovel-repeat-stored"
     /// A queue that has refused a shovel's message accepts its next one.
     case refusedMessageOvertaken = "refused-message-overtaken"
     /// A shovel's old consumer keeps its messages when the shovel attaches again.
     case oldShovelConsumerKept = "old-shovel-consumer-kept"
-    /// A shovel takes a refusal for a confirm.
+    /// A shovel treats a refusal as a confirm.
     case shovelIgnoresRefusal = "shovel-ignores-refusal"
-    /// A shovel takes the redeliveries of another broker for messages that it has moved.
-    /// Its name on the command line is that of release 0.2.0.
+    /// A shovel drops another broker's redeliveries as already moved. The raw value is that of release 0.2.0.
     case shovelDropsRedelivery = "shovel-anchor-acknowledged"
-    /// A shovel from a stream begins at the start in its definition again when it restarts.
+    /// A restarted shovel reads its stream from the configured offset again, instead of its last position.
     case shovelForgetsPosition = "shovel-forgets-position"
     /// An exchange link removes its old bindings before the new ones are in place.
     case federationUnbindsEarly = "federation-unbinds-early"
@@ -193,21 +192,21 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case committedDespiteRefusal = "committed-despite-refusal"
     /// A transaction commits although a delivery that it accepts has timed out.
     case committedAfterTimeout = "committed-after-timeout"
-    /// A message that waits for its retry lets the next one of its group pass.
+    /// A message that waits for its retry is overtaken by the next message of its group.
     case retryFreesSlot = "retry-frees-slot"
     /// Redeliveries do not count towards a queue's delivery rate.
     case redeliveriesAreFree = "redeliveries-are-free"
     /// A paused queue answers `basic.get` with a message.
     case getIgnoresPause = "get-ignores-pause"
-    /// The key of a delivered job still drops publishes.
+    /// The key of a delivered job still makes the queue drop new jobs as duplicates.
     case deliveryKeepsKey = "delivery-keeps-key"
     /// The destination of a repeated move stores the message again.
     case receiptsIgnored = "receipts-ignored"
     /// The message of an abandoned move does not return to its queue.
     case lapsedReservationLost = "lapsed-reservation-lost"
-    /// A new leader ignores that its predecessor may have sent messages ahead.
+    /// A new leader ignores the speculative deliveries (lookahead) that its predecessor may have sent.
     case lookaheadForgotten = "lookahead-forgotten"
-    /// A voter of the metadata keeps its vote however long it is away.
+    /// A metadata voter is never replaced, however long it is down.
     case absentVoterKept = "absent-voter-kept"
     /// The metadata's voters are chosen without regard to their zones.
     case votersIgnoreZones = "voters-ignore-zones"
@@ -215,11 +214,11 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case healingIgnoresZones = "healing-ignores-zones"
     /// Self-healing removes a lost replica without adding another.
     case healedByShrinking = "healed-by-shrinking"
-    /// Self-healing goes on while a third of the nodes are away.
+    /// Self-healing continues while a third of the nodes are unreachable.
     case healedDuringPartition = "healed-during-partition"
     /// An idle replica never learns of the failures that it has missed.
     case missedEventsSkipped = "missed-events-skipped"
-    /// After a forced recovery, the log of a learner cannot win.
+    /// After a forced recovery, a learner's log is ignored even if it is the longest.
     case learnerLogIgnored = "learner-log-ignored"
     /// A forced recovery begins no new range of queue IDs.
     case queueIDsReused = "queue-ids-reused"
@@ -231,7 +230,7 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case termReused = "term-reused"
     /// A candidate leads before its own vote is synced.
     case unsyncedVoteCounts = "unsynced-vote-counts"
-    /// A new leader's first entry gets a sync of its own.
+    /// A new leader's first entry needs a separate sync.
     case firstEntrySyncedAlone = "first-entry-synced-alone"
     /// Busy queues are not slowed down when their followers' disks are congested.
     case slowCommitsIgnored = "slow-commits-ignored"
@@ -241,31 +240,31 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case featureGateRemoved = "feature-gate-removed"
     /// The log writer advances compaction before it stages the records that have arrived with compaction's answer.
     case compactionBeforeStaging = "compaction-before-staging"
-    /// Compaction removes a segment by the answers from before its copies, without asking again.
+    /// Compaction removes a segment without checking again which entries are live after it has copied them.
     case lateAnswerTrusted = "late-answer-trusted"
     /// A message that a delayed exchange has confirmed is dropped when it is due.
     case delayedMessageDropped = "delayed-message-dropped"
-    /// The messages that were confirmed from a spool are dropped if its writer dies.
+    /// Messages that were confirmed from a spool (hinted handoff) are dropped if the spool's writer dies.
     case spoolDropped = "spool-dropped"
     /// Only the main event loop avoids nodes with an alarm when it places replicas.
     case alarmsKeptOnMainLoop = "alarms-kept-on-main-loop"
-    /// The other event loops send a queue's commands to its first live member, even if that knows no leader.
+    /// The non-main event loops send a queue's commands to its first live member, even if that member knows no leader.
     case leaderGuessed = "leader-guessed"
     /// A channel's close is confirmed before it has taken effect in the queues.
     case closeConfirmedEarly = "close-confirmed-early"
     /// An edit of one blocked dead letter makes the forwarder send all of them again.
     case allLettersRecalled = "all-letters-recalled"
-    /// A target forgets the numbers of blocked dead letters, because their source sends no floor.
+    /// A source queue sends no floor, so the target forgets the publishing IDs of blocked dead letters.
     case floorNotSent = "floor-not-sent"
     /// A source's floor rises above its blocked dead letters.
     case floorPassesBlocked = "floor-passes-blocked"
-    /// A memory alarm takes keys from a small queue as from a large one.
+    /// A memory alarm evicts the deduplication keys of a small queue as readily as those of a large one.
     case keysCutAlike = "keys-cut-alike"
-    /// A follower's memory alarm makes no leader forget keys.
+    /// A follower's memory alarm does not make the leaders evict deduplication keys.
     case keyCeilingNotSent = "key-ceiling-not-sent"
-    /// A message needs room in the spools for each of a silent node's queues.
+    /// A message is spooled separately for each queue of an unreachable node.
     case spooledForEachQueue = "spooled-for-each-queue"
-    /// A commit ends with its client's connection.
+    /// A commit in progress is aborted when its client disconnects.
     case commitAbandoned = "commit-abandoned"
     /// A queue delivers ahead although `x-deliver-ahead` is false.
     case deliverAheadIgnored = "deliver-ahead-ignored"
@@ -279,9 +278,9 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case topicWaitsAfterPause = "topic-waits-after-pause"
     /// A node that cannot reach a queue's leader leaves its publishers waiting without a notice.
     case partitionHidden = "partition-hidden"
-    /// A node that waits for the verification of its directory counts as a working replica.
+    /// A node that waits for the verification of its data directory counts as a working replica.
     case waitingNodeCounted = "waiting-node-counted"
-    /// The nodes without a replica go on naming a leader that has stepped down.
+    /// Nodes without a replica keep reporting a leader that has stepped down.
     case announcementKept = "announcement-kept"
     /// A node answers the declaration of an exchange or a binding that another node has already deleted.
     case staleRepeatAnswered = "stale-repeat-answered"

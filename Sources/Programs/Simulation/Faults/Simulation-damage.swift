@@ -2,7 +2,7 @@ import LogStore
 import Primitives
 import Replication
 
-// Disk faults. Only one node's disk is damaged until that node is fully repaired, so a majority keeps all data.
+// Injects disk faults. Only one node's disk is damaged until that node is repaired, so a majority keeps all data.
 extension Simulation {
     func beginDamage() {
         chain(plan.damage) { [unowned self] in DiskDamage(self, on: damagedNode).damageAnything() }
@@ -15,7 +15,7 @@ extension Simulation {
             guard lostNode == nil, strays.isSettled, votesEverywhere(damagedNode),
                 DiskDamage(self, on: damagedNode).isRepaired,
                 process(damagedNode).flatMap({ streams?.checker.fault(of: $0, isFinal: false) }) == nil,
-                // Another disk may have been put back with this one.
+                // A second disk may have been rolled back together with this one.
                 plan.disks.copies == nil || voteless == nil
             else { return }
             if isSuspect(damagedNode) { coverage.add(.healedNode) }
@@ -24,7 +24,7 @@ extension Simulation {
             damagedNode = anyNode
         }
         chain(plan.readErrors) { [unowned self] in
-            // Fewer consecutive reads fail than the log retries.
+            // The log retries a read more often than it fails here.
             disk(of: anyNode).readErrorsLeft = 1 + Int(random.next(below: 2))
         }
         chain(plan.syncFailure) { [unowned self] in disk(of: anyNode).failsNextSync = true }
@@ -53,7 +53,7 @@ extension Simulation {
         replaceDisk(of: damagedNode)
     }
 
-    /// Whether every group has a running majority of voters without the nodes `few`.
+    /// Whether every group has a running majority of voters without the `excluded` nodes.
     func canSpare(_ few: [NodeID]) -> Bool {
         checker.topologyApplied > .zero
             && expectedGroups.allSatisfy { group in
@@ -62,7 +62,7 @@ extension Simulation {
             }
     }
 
-    /// Whether all nodes are up, and all members of the group except `few` vote, or could if they were chosen.
+    /// Whether all nodes are up, and every member of the group that is not `excluded` votes or could be promoted.
     func canSpare(_ few: [NodeID], in group: GroupID) -> Bool {
         let voters = cluster.voters(of: group)
         return processes.count == size && voters.count >= cluster.voterCount(of: group)
@@ -102,7 +102,7 @@ extension Simulation {
         disk.fill(leaving: random.oneIn(2) ? 0 : Int(random.next(below: 256 << 10)))
         trace.note(node, "full", 0, 0)
         disturbed(node, until: now + .seconds(8))
-        // A node that does not measure the shortage in time learns of it from its log.
+        // Otherwise the node notices the full disk only when a write of its log fails.
         if random.oneIn(2) { process(node)?.broker.resources.isDiskLow = true }
         scheduler.after(some(.milliseconds(200), .seconds(6))) { [unowned self] in
             disk.free()

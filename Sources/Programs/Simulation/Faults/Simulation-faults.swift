@@ -88,7 +88,7 @@ extension Simulation {
         revive()
     }
 
-    /// Whether a change is promised to be visible on other nodes. The first release cannot be asked about its metadata.
+    /// Whether a metadata change must be visible on other nodes. The first release does not guarantee that.
     private var checksMetadata: Bool { checker.topology.isEnabled(.returningStores) }
 
     /// Transfers one of the process's leaderships, and cancels the transfer after 300 ms.
@@ -116,7 +116,7 @@ extension Simulation {
         }
     }
 
-    /// Ends a process that has handed over what it could. Call it on the process's loop.
+    /// Ends a process after its leadership transfers. Must be called on the process's event loop.
     func exit(_ process: SimulatedProcess) {
         coverage.add(.orderlyStop)
         if plant != .leaseKeptAtStop { process.broker.wiring.stop() }
@@ -153,7 +153,7 @@ extension Simulation {
         }
     }
 
-    /// A random node. Most nodes of a large cluster have no part in any busy group, so the others are preferred.
+    /// A random node. In a large cluster, the members of busy groups are chosen more often than the idle nodes.
     var anyNode: NodeID {
         if plan.layout.isLarge, random.oneIn(2), let node = pick(cluster.busyNodes) { return node }
         return NodeID(UInt16(1 + random.next(below: UInt64(size))))
@@ -182,7 +182,7 @@ extension Simulation {
         }
     }
 
-    /// Nodes that are down start again after a while.
+    /// Keeps restarting the nodes that are down, after random delays.
     private func revive() {
         scheduler.after(.milliseconds(20)) { [unowned self] in
             guard hasFaults else { return }
@@ -191,8 +191,8 @@ extension Simulation {
         }
     }
 
-    /// Cuts a link for about a second, in the middle of the handshake of a heartbeat connection. The dialler gives that
-    /// connection up and opens another one, before the rest of the first handshake arrives.
+    /// Cuts a link for about a second, during the handshake of a heartbeat connection. The dialling node abandons that
+    /// connection and opens another one, before the rest of the first handshake arrives.
     private func interruptHandshake() {
         let (a, b) = anyPair
         process(a)?.dialHeartbeats(to: b)

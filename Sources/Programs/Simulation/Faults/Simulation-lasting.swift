@@ -2,9 +2,9 @@ import LogStore
 import Primitives
 import Replication
 
-// Liveness while one fault lasts. The checks after healing would not notice a cluster that merely waits for it to end.
+// Checks liveness while a node stays down. The other checks would pass a cluster that merely waits for its return.
 extension Simulation {
-    /// Returns an undamaged node that is to stay down at first, while the damaged one starts on what it has.
+    /// Crashes the damaged node and an undamaged one, and returns the undamaged node, which stays down at first.
     func beginLastingOutage() -> NodeID? {
         guard plan.damage != nil, lostNode == nil, strays.isSettled, strays.away.isEmpty, random.oneIn(2),
             let node = pick(nodes.filter { $0 != damagedNode })

@@ -1,7 +1,7 @@
 import Primitives
 import Topology
 
-// The scenario of `SimulationOptions.leaderKills`, which takes the place of all other faults.
+// Implements `SimulationOptions.leaderKills`, which replaces all other faults.
 extension Simulation {
     /// Kills the leader of `q1` repeatedly. Before each kill, all nodes are back and the queue has made progress.
     func killLeaders() {
@@ -25,7 +25,7 @@ extension Simulation {
 }
 
 extension FaultPlan {
-    /// Turns off the faults that happen without `Simulation.beginFaults()`, and lets every kind of client use `q1`.
+    /// Turns off the faults that happen without `FaultInjector.begin()`, and lets every kind of client use `q1`.
     mutating func prepareForScript() {
         damage = nil
         diskLoss = nil

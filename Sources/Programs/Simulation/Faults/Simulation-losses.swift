@@ -3,10 +3,10 @@ import Primitives
 import Replication
 import Topology
 
-// A majority of the disks is permanently lost, and an operator recovers the rest, as with `warren recover`.
+// Destroys a majority of the disks, and recovers the rest as an operator would with `warren recover`.
 extension Simulation {
-    /// Destroys all disks but one or two. Of two survivors, one misses a membership change that concerns the other, so
-    /// their configurations differ.
+    /// Destroys all disks but one or two. If two survive, their configurations differ, because one of them misses a
+    /// membership change that concerns the other.
     func loseMajority() {
         guard checker.topology.isEnabled(.returningStores), now + .seconds(15) < end, voteless == nil, canSpare([])
         else { return }
@@ -39,7 +39,6 @@ extension Simulation {
         }
     }
 
-    /// The groups that the process leads and that have a member on every node.
     private func ledByAll(_ process: SimulatedProcess) -> [GroupID] {
         ledGroups(of: process).filter { members(of: $0).count == size }
     }
@@ -82,7 +81,7 @@ extension Simulation {
         abandonQueues(declaredAfter: checker.topology.groups.map(\.id).max() ?? 0, until: now + .seconds(20))
     }
 
-    /// A declaration in a survivor's log may be committed only by the recovery, and name mostly lost replicas.
+    /// Abandons the queues that only the recovery has declared, if half of their replicas are on lost disks.
     private func abandonQueues(declaredAfter last: UInt64, until end: Instant) {
         let topology = checker.topology
         for queue in topology.groups where queue.id > last && !queue.isTransient && !abandoned.contains(queue.group) {

@@ -41,8 +41,8 @@ extension Simulation {
         process.setNeedsFlush()
     }
 
-    /// Whether a dismissal is in force that leaves the process's node in a group, but has not reached that node. Its
-    /// health checks then count on a voter that only the simulator would remove without adding a successor first.
+    /// Whether the process has missed the removal of another member of one of its groups. Its health checks then count
+    /// on that voter, but only the simulator removes a voter without adding a successor first.
     func hasMissedItsRemoval(_ member: SimulatedProcess) -> Bool {
         cluster.memberRemovals.contains { group, memberRemoval in
             let isInForce = processes.contains {
@@ -55,7 +55,7 @@ extension Simulation {
         }
     }
 
-    /// The groups that a process leads, and that have all their voters.
+    /// The groups that the process leads and that have all of their voters.
     func ledGroups(of process: SimulatedProcess) -> [GroupID] {
         process.replicaGroups.filter { group in
             let members = process.shard(of: group).inspector.configurations(of: group).last?.descriptor.members ?? []
@@ -80,9 +80,9 @@ extension Simulation {
         }
     }
 
-    // MARK: Taken off a node, and put there again
+    // MARK: Readmission
 
-    /// Removes a queue's replica from a node and adds it again, while only the metadata leader cannot reach that node.
+    /// Removes a queue's replica from a node and adds it again, while that node is cut off from the metadata leader.
     /// The node therefore keeps running the removed replica.
     private func readmit() {
         guard cluster.hasAdmittedAll, let metadata = leader(of: .topology), let process = process(metadata),
@@ -116,7 +116,6 @@ extension Simulation {
             && queue.replicas.allSatisfy { !$0.isLeaving }
     }
 
-    /// Returns a node that is serving as the group's leader.
     func leader(of group: GroupID) -> NodeID? {
         processes.first { $0.shard(of: group).replicaState(of: group)?.isServing ?? false }?.node
     }

@@ -20,14 +20,14 @@ extension Simulation {
         reach("a disk alarm frees what can be freed", within: .seconds(10)) {
             // The end of an earlier fault may clear the alarm.
             for process in waiting { process.broker.resources.isDiskLow = true }
-            // Consumers that keep changing their credit add entries, so the nodes need not get there at the same time.
+            // Credit changes keep adding entries, so each node has to meet the limit only once, at any time.
             let excess = { [self] in obsoleteExcess(of: $0, limit: limit) ?? linkedExcess(of: $0) }
             waiting.removeAll { excess($0) == nil }
             return waiting.first.map { "\($0.node): \(excess($0) ?? "")" }
         }
     }
 
-    /// Streams may keep the log's retired files only for data that they still need.
+    /// Describes retired log segments that streams keep through hard links, although they hardly use them.
     private func linkedExcess(of process: SimulatedProcess) -> String? {
         let names = (try? process.disk.list()) ?? []
         // A segment that cannot be read to its end stays, because it may hold the last copy of any later record.
@@ -63,7 +63,7 @@ extension Simulation {
         // A log may grow until a snapshot is worthwhile, and then by one entry of the largest size.
         let group = 4 * plan.shard.snapshotThreshold + 3 * Int(plan.largestPadding) + (64 << 10)
         let groups = process.replicaGroups.count + 1
-        // Messages that were delivered too often stay until an operator sees to them.
+        // Messages over their delivery limit stay until an operator removes them.
         let needed = process.replicaGroups.reduce(0) { $0 + process.shard(of: $1).inspector.neededBytes(of: $1) }
         if live - needed > groups * group { return "\(live) live bytes in \(groups) groups that need \(needed)" }
         let size = accounts.reduce(0) { $0 + ($1.isSealed ? $1.size : 0) }

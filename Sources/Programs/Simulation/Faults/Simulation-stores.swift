@@ -16,15 +16,15 @@ struct StrayDisks {
     /// The unmounted disk of each node that has two.
     var away: [NodeID: Volume] = [:]
     var copies: [NodeID: OldCopy] = [:]
-    /// The nodes that run on a rolled-back disk, which all their peers can detect.
+    /// The nodes that run on a rolled-back disk and have not been refused or admitted since.
     var outdated: Set<NodeID> = []
-    /// Data directories that were put back at some time.
+    /// The data directories that were ever rolled back.
     var putBack: Set<StoreID> = []
     /// The node whose unmounted disk must return, because another node's disk was lost meanwhile.
     var owed: NodeID?
-    /// The only witness of a restored directory, after the other nodes have gone on without it.
+    /// The only node that saw a restored directory's later writes, after the other nodes have continued without it.
     var stranded: NodeID?
-    /// The highest incarnation (start number) that each node has used.
+    /// The highest incarnation that each node has used.
     var newest: [NodeID: Incarnation] = [:]
 
     /// Whether no rollback is unresolved, and no unmounted disk must return.
@@ -37,7 +37,7 @@ struct StrayDisks {
     }
 }
 
-// Faults that unmount disks and return them late or rolled back. They hit `damagedNode`, so the others stay intact.
+// Unmounts, swaps and rolls back data directories. It affects only the damaged node, so that the others stay intact.
 extension Simulation {
     func beginStoreFaults() {
         chain(plan.disks.away) { [unowned self] in
@@ -50,24 +50,22 @@ extension Simulation {
         chain(plan.wrongNodeID) { [unowned self] in startUnderAnotherNumber(anyNode) }
     }
 
-    /// Whether the cluster tracks its nodes' data directories.
     private var knowsStores: Bool { checker.topology.isEnabled(.returningStores) }
 
-    // MARK: Starts
 
-    /// Returns the lowest incarnation (start number) for a node's next process, as `OpenedStore` chooses it.
+    /// Returns the lowest incarnation for a node's next process, as `OpenedStore` chooses it.
     func firstIncarnation(of node: NodeID) -> Incarnation {
         let volume = volume(of: node)
         guard plant != .incarnationReused || volume.store == nil else { return volume.leastIncarnation }
         let least = max(seconds(of: node), volume.leastIncarnation)
         let next = max(least, Incarnation(volume.incarnation.rawValue + 1))
-        // The number is taken if two disks were swapped within a second and the clock was corrected in between.
+        // The incarnation is in use if disks were swapped within a clock unit, with a clock correction in between.
         let isTaken = next == strays.newest[node] && next != volume.incarnation
         return isTaken ? Incarnation(next.rawValue + 1) : least
     }
 
-    /// Converts a node's clock to an incarnation (start number), counted from `epoch`. Simulated nodes restart fifty
-    /// times as often as real ones, so the unit is 20 ms instead of a second.
+    /// Converts a node's clock to an incarnation, counted from `WallClocks.epoch`. Simulated nodes restart fifty times
+    /// as often as real ones, so the unit is 20 ms instead of a second.
     func seconds(of node: NodeID) -> Incarnation {
         Incarnation(UInt32(clamping: 1 + (clocks.wall(of: node).milliseconds - WallClocks.epoch) / 20))
     }
@@ -107,9 +105,9 @@ extension Simulation {
         coverage.add(.diskLoss)
     }
 
-    // MARK: Away for a time
+    // MARK: Unmounted disks
 
-    /// A node starts while its disk is not mounted, on an empty one. The others are a majority; one of them may lag.
+    /// Unmounts the damaged node's disk, and starts the node on an empty one. Another node may pause meanwhile.
     private func takeDiskAway() {
         let node = damagedNode
         guard knowsStores, lostNode == nil, strays.isSettled, volume(of: node).store != nil, canSpare([node]) else {
@@ -163,13 +161,13 @@ extension Simulation {
         }
     }
 
-    /// Whether a disk may be lost for good while `node` is without `store`.
+    /// Whether the disk of `lost` may be destroyed while the directory `store` of `node` is unmounted.
     private func isDispensable(_ lost: NodeID, _ node: NodeID, on store: StoreID) -> Bool {
         hasFaults && strays.isSettled && lost != node && strays.away[node]?.store == store
             && isMajorityLeft(without: lost, node, on: store)
     }
 
-    /// Whether every group has a majority without the disk of `lost`, once `node` is on `store` again.
+    /// Whether every group has a majority without the disk of `lost`, once `node` has mounted `store` again.
     private func isMajorityLeft(without lost: NodeID, _ node: NodeID, on store: StoreID) -> Bool {
         let left = processes.filter { $0.node != lost }
         return expectedGroups.allSatisfy { group in
@@ -207,7 +205,7 @@ extension Simulation {
         }
     }
 
-    /// Whether a group without a leader counts on the disk of a node that is not in its machine.
+    /// Whether a leaderless group has the node's unmounted disk as a member.
     private func isDiskMissed(of node: NodeID) -> Bool {
         guard let store = strays.away[node]?.store else { return false }
         return expectedGroups.contains { group in
@@ -219,7 +217,7 @@ extension Simulation {
         }
     }
 
-    /// Restarts a node whose data directory is permanently refused on the replacement directory, as an operator would.
+    /// Restarts a node on its replacement directory after peers refused the old one permanently, as an operator would.
     func giveUp(_ process: SimulatedProcess) {
         let node = process.node
         checker.checkRetirement(of: process.shard.store, at: node)
@@ -269,13 +267,13 @@ extension Simulation {
         for node in few { start(node) }
     }
 
-    /// Whether all others would refuse the node on its older copy.
+    /// Whether all other nodes would refuse the node if it started on its older copy.
     private func isNoticed(_ node: NodeID, among few: [NodeID]) -> Bool {
         guard let copy = strays.copies[node], let store = copy.volume.store, store == volume(of: node).store else {
             strays.copies[node] = nil
             return false
         }
-        // While the node's clock is behind its last start number, the next start would reuse a number.
+        // While the node's clock is behind its last incarnation, the next start would reuse an incarnation.
         let next = seconds(of: node)
         guard next > strays.newest[node] ?? Incarnation(0) else { return false }
         let identity = PeerIdentity(node: node, store: store, incarnation: next)
@@ -290,8 +288,7 @@ extension Simulation {
         }
     }
 
-    /// Replaces the rolled-back disks that no peer has refused yet, because the evidence may be lost with a peer's
-    /// disk.
+    /// Replaces the rolled-back disks that no peer has refused yet. The evidence may be lost with a peer's disk.
     private func forgetOutdated() {
         while let outdated = strays.outdated.min() {
             replaceDisk(of: outdated)
@@ -319,7 +316,7 @@ extension Simulation {
         restart(node)
     }
 
-    /// Restarts a node with an incarnation (start number) above the one that its peers know.
+    /// Restarts a node with an incarnation above the one that its peers know.
     func startAgain(_ process: SimulatedProcess, after known: Incarnation) {
         let node = process.node
         crash(node, isMachine: false)
@@ -333,14 +330,14 @@ extension Simulation {
         scheduler.after(some(.milliseconds(1), .milliseconds(50))) { [unowned self] in start(node) }
     }
 
-    // MARK: Numbers
+    // MARK: Wrong node IDs
 
     /// Starts a process on its own disk under another node's ID, as if the configuration listed the nodes in another
     /// order. A server must refuse that before it sends anything.
     private func startUnderAnotherNumber(_ node: NodeID) {
         guard let other = pick(nodes.filter { $0 != node }), let store = volume(of: node).store, knowsStores,
             checker.hasCounted(store),
-            // A damaged disk may not know its node, and then waits for its peers to name it.
+            // A damaged disk may have lost its node ID, and then waits to learn it from its peers.
             !isSuspect(node)
         else { return }
         crash(node, isMachine: false)
@@ -349,7 +346,7 @@ extension Simulation {
             node: other, peers: nodes.filter { $0 != other }, recovered: recovered, configuration: plan.shard,
             services: [QueueService.self, MQTTStoreService.self],
             seed: random.next(), now: now)
-        // A copy that was put back may be from before the disk was taken in.
+        // A rolled-back copy may predate the cluster's admission of the disk, and then has no owner.
         if shard.stores.nodeOfLocalStore != node
             && (shard.stores.nodeOfLocalStore != nil || !strays.putBack.contains(store))
         {

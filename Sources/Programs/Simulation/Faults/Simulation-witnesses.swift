@@ -4,8 +4,8 @@ import Primitives
 import Replication
 import Topology
 
-// A data directory is restored from a block-level snapshot while the only node that knows better is down. The other two
-// go on without what the witness has. When it returns, it must set its data aside and never mix the two histories.
+// Rolls a data directory back while its witness, the only node that saw the later writes, is down. The other two nodes
+// continue without those writes. The returning witness must set its data aside, and never merge the diverged logs.
 extension Simulation {
     private struct Roles {
         let witness: NodeID
@@ -78,9 +78,9 @@ extension Simulation {
         }
     }
 
-    /// Whether the witness has recorded more of a directory than the copy holds. It has not if nothing was written.
+    /// Whether the witness has recorded later writes to the directory than the copy holds.
     private func hasEvidence(_ witness: NodeID, against copy: StrayDisks.OldCopy, of store: StoreID) -> Bool {
-        // With this bug, nodes do not exchange their start histories.
+        // With this bug, nodes do not exchange the lists of their directories' starts, so no evidence is recorded.
         if plant == .historiesMerged { return true }
         let metadata = contents(of: disk(of: witness))?.groups.first { $0.recovered.group == .topology }
         let stored = metadata?.recovered.configuration.flatMap { try? ReplicaMetadata(decoding: $0) }

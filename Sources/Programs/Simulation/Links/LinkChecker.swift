@@ -22,7 +22,7 @@ final class LinkChecker {
 
     private unowned let simulation: Simulation
     private var queues: [GroupID: Queue] = [:]
-    /// Committed entries were lost, or a queue was given up, so the logs no longer tell what was moved.
+    /// Whether committed entries were lost or a queue was abandoned, so that the logs no longer show what was moved.
     private var hasLostHistory = false
     private let routes: [LinkRoute]
     /// The first group of each queue that still exists, by the queue's alias.
@@ -54,8 +54,8 @@ final class LinkChecker {
 
     func noteConfirmed(_ number: UInt64) { confirmed.append(number) }
 
-    /// The messages that a link owes its targets, in order. A shovel from the end of a stream may begin anywhere up to
-    /// the end at the time when it was first seen running.
+    /// The messages that a link must deliver to its targets, in order. A shovel from the end of a stream may begin at
+    /// any offset up to the stream's end at the time when the shovel was first seen running.
     private func owed(by route: LinkRoute) -> ArraySlice<UInt64> {
         let stored = queue(route.source)?.stored ?? []
         guard route.kind == .stream(start: nil) else { return stored[...] }
@@ -77,7 +77,7 @@ final class LinkChecker {
             queues[entry.group] = queue
             return true
         }
-        // The checker looks at what a faulty machine stores, so it needs the same fault.
+        // The reference machine needs the planted bug too, so that the checks see what the replicas store.
         if let plant = simulation.plant, plant.needsShovels {
             queue.machine.planted.activeBug = plant.queueBug(of: NodeID(1))
         }
@@ -108,7 +108,7 @@ final class LinkChecker {
         return true
     }
 
-    /// At all times, each target has stored at least as many copies of a content as have left the source.
+    /// Checks that each target has stored at least as many copies of a message body as have left the source.
     private func checkAcknowledgements(of source: inout Queue, _ route: LinkRoute) {
         guard Int(source.machine.messagesReady + source.machine.messagesUnacknowledged) < source.live.count else {
             return
@@ -157,7 +157,7 @@ final class LinkChecker {
 
     func hasReadyMessages(_ name: String) -> Bool { queue(name)?.machine.messagesReady ?? 0 > 0 }
 
-    /// A source queue that still has messages, or a stream with a record that was not moved.
+    /// Describes a source queue that still has messages, or a stream with a record that was not moved.
     var unfinishedWork: String? {
         for route in routes {
             guard let machine = queue(route.source)?.machine else { return "\(route.source) has no entries" }
@@ -174,7 +174,7 @@ final class LinkChecker {
         return nil
     }
 
-    /// How many more copies of each message a target is owed than it has stored.
+    /// The number of copies of each message that a target still lacks.
     private func shortfall(of target: String, _ route: LinkRoute) -> [UInt64: Int] {
         var missing: [UInt64: Int] = [:]
         for number in owed(by: route) { missing[number, default: 0] += 1 }

@@ -5,7 +5,7 @@ import Topology
 
 /// A shovel or a federation link of the simulation, with its queues.
 struct LinkRoute {
-    /// Where the link reaches an end. The raw value begins the host names that `SimulatedDialer` knows.
+    /// How the link reaches its source or target. The raw value is the prefix of a `SimulatedDialer` host name.
     enum End: String { case local, node, foreign }
 
     enum Kind: Equatable {

@@ -19,7 +19,7 @@ final class LinkWorkload {
     private let prefetch: Int64
     /// The length at which the first target queue of each shovel refuses messages.
     private let targetLength: Int64
-    /// One publisher or consumer for each queue, by its name.
+    /// One publisher or consumer for each queue, by queue name.
     private var channels: [String: SimulatedChannel] = [:]
     /// The channel that consumes from the federated queue.
     private weak var waitingConsumer: SimulatedChannel?
@@ -59,7 +59,7 @@ final class LinkWorkload {
 
     // MARK: Definitions
 
-    /// Declares what is missing, again and again, because a lost majority may take it away.
+    /// Declares the missing objects. It runs repeatedly, because they may be lost with a majority of the disks.
     private func declare(on process: SimulatedProcess) {
         let topology = process.shard.topology
         guard topology.isEnabled(.links), topology.isBootstrapped, process.isAnnounced else { return }
@@ -177,7 +177,7 @@ final class LinkWorkload {
     }
 
     private func publish(to route: LinkRoute, on process: SimulatedProcess) {
-        // Until its link has bound a queue, an upstream exchange owes the downstream nothing.
+        // Until the link has bound its queue, the upstream exchange does not forward messages.
         let isFederated = route.kind == .federatedExchange
         guard !simulation.isDraining, !isFederated || checker.hasRun(route, asKnownTo: process),
             let channel = channel(for: route.source, needs: route.queues[0], on: process)
@@ -187,7 +187,7 @@ final class LinkWorkload {
         }
         for _ in 0...random.next(below: random.oneIn(8) ? 24 : 3) {
             lastMessage += 1
-            // Identical messages must not be taken for repetitions of each other.
+            // Identical messages must not be mistaken for duplicates.
             let number = !route.isExact && random.oneIn(4) ? 1 + random.next(below: 2) : lastMessage
             if isFederated { confirms?.publishing(number) }
             let stamp = MessageStamp(message: number, publisher: 0, number: 0)

@@ -34,7 +34,7 @@ final class SimulatedLinkSocket: LinkSocket {
     private var server: SimulatedSocket?
     private let isForeign: Bool
     private let delay: Interval
-    /// Nothing arrives in either direction any more, and neither side is told.
+    /// Whether all data is dropped in both directions, without notice to either side.
     private var isSilent = false
     private var isReading = true
     private var unread: [Bytes] = []

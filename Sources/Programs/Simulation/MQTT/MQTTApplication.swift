@@ -1,8 +1,8 @@
 import MQTT
 import Primitives
 
-/// An MQTT client that follows the specification: it keeps its half of the session, and moves to any node when its
-/// connection is lost. It loses connections at random, before and after every kind of packet.
+/// An MQTT client that follows the specification. It keeps its session state, and reconnects to any node. It drops its
+/// connections at random, before and after every kind of packet.
 final class MQTTApplication {
     struct WorkloadProfile {
         var name: String
@@ -11,16 +11,16 @@ final class MQTTApplication {
         var publishes: QoS?
         var retains = false
         var subscriptions: [(filter: String, qos: QoS)] = []
-        /// Without retained messages, nothing but the mesh delays a clean session's SUBACK packet.
+        /// Without retained messages, a clean session's SUBACK waits only for the other nodes.
         var wantsRetained = true
         var hasWill = false
-        /// A subscriber keeps adding the next topic below `news/`, and a publisher uses the latest of them.
+        /// Whether the client keeps subscribing to the next topic below `news/`, or publishes to the latest one.
         var followsNews = false
-        /// Whether the client keeps every connection that the broker has accepted.
+        /// Whether the client never drops a connection that the broker has accepted.
         var isSteady = false
         /// Whether each connection publishes to a new topic, so that a topic's messages have one order.
         var hasTopicPerConnection = false
-        /// The client joins the steady subscriber's node, subscribes as a retained message is published, and leaves.
+        /// Whether the client joins the steady subscriber's node, and subscribes as a retained message is published.
         var racesUpdates = false
         /// Whether the client's persistent session expires. The client sometimes stays away for longer than that.
         var expires = false
@@ -116,7 +116,7 @@ final class MQTTApplication {
             new.onPacket = { [unowned self, unowned new] packet throws(MQTTError) in try receive(packet, on: new) }
             new.onClose = { [unowned self] in drop() }
             var request = Connect(version, clientID: profile.name)
-            // The other sessions are owed every message, even if the clocks jump by a year.
+            // The other persistent sessions must get every message, even if the clocks jump by a year.
             request.sessionExpiry =
                 profile.expires ? SleepingDevice.expirySeconds : profile.isPersistent ? Connect.neverExpires : 0
             request.cleanStart = !profile.isPersistent
@@ -129,7 +129,7 @@ final class MQTTApplication {
         }
     }
 
-    /// Returns whether the connection has been lost at this step.
+    /// Drops the connection at random, and returns whether it did.
     private func loses(_ connection: SimulatedMQTTConnection, rarity: UInt64 = 1) -> Bool {
         guard !simulation.isDraining, !profile.isSteady, random.oneIn(workload.stepsPerLoss * rarity) else {
             return false
@@ -189,7 +189,7 @@ final class MQTTApplication {
         }
     }
 
-    /// Publishes one message, if it may now. It must be called on the loop of the connection's process.
+    /// Publishes one message if the client is ready. Must be called on the event loop of the connection's process.
     func publish() {
         guard profile.publishes != nil, let connection, connection.isAccepted, outgoing.count < 20,
             !simulation.isDraining, workload.areSessionsSubscribed

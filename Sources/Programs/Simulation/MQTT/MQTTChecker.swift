@@ -19,7 +19,7 @@ final class MQTTChecker {
         static func < (a: Message, b: Message) -> Bool { (a.topic, a.number) < (b.topic, b.number) }
     }
 
-    /// What a session, or a shared subscription, has got and must get.
+    /// The messages that a session or a shared subscription has received, and those that it must receive.
     private struct Subscriber {
         var filters: [String] = []
         var isPersistent = false
@@ -29,9 +29,8 @@ final class MQTTChecker {
         var highest: [String: UInt64] = [:]
         /// The subscriber must get the messages from this `Publication.position` on.
         var owedFrom = UInt64.max
-        /// Whether the cluster had no fault when the client subscribed.
         var hasSubscribedCalmly = false
-        /// The owed messages that no fault can have delayed, so that no later one may overtake them.
+        /// The expected messages that no fault can have delayed, so that no later message may overtake them.
         var urgent: Set<Message> = []
         /// The retained messages that had been acknowledged when the client subscribed.
         var retained: [String: UInt64] = [:]
@@ -50,7 +49,7 @@ final class MQTTChecker {
         /// The number of the publisher's connection, if that has a will.
         var connection: UInt64?
         var isAcknowledged = false
-        /// A subscriber that got the previous message as retained, and then a later one instead of this one.
+        /// A subscriber that got the previous message as retained, and then skipped this one.
         var skippedBy: String?
     }
 
@@ -70,7 +69,7 @@ final class MQTTChecker {
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
-    /// A run that may lose committed entries promises nothing to its clients.
+    /// Whether the checks apply. They do not in a run that may lose committed entries.
     var isComparable: Bool { !simulation.plan.disks.losesEntries && !simulation.options.losesRecords }
 
     /// Whether the nodes are undisturbed, and their gateways have had time to reconnect after a lost peer link.
@@ -100,7 +99,7 @@ final class MQTTChecker {
         }
     }
 
-    /// Runs a check a second from now, unless something is wrong with the cluster now or then.
+    /// Runs a check in one second, unless the cluster has a fault now or then.
     private func afterCalmSecond(_ check: @escaping () -> Void) {
         guard isCalm else { return }
         simulation.scheduler.after(.seconds(1)) { [unowned self] in if isCalm { check() } }
@@ -113,7 +112,7 @@ final class MQTTChecker {
         fail("MQTT sessions", "\(profile.name) is told that its session is \(isPresent ? "present" : "gone")")
     }
 
-    /// A client has a new connection, so the broker must close its earlier ones.
+    /// Checks that the broker closes a client's earlier connections, once the client has a new one.
     func expectClosed(_ sockets: [SimulatedSocket], of name: String) {
         guard sockets.contains(where: \.isConnected) else { return }
         simulation.coverage.add(.mqttTakeover)
@@ -188,7 +187,7 @@ final class MQTTChecker {
         }
     }
 
-    /// A PUBLISH packet has arrived, which the client may recognize as a repetition.
+    /// Checks that a resent QoS 2 PUBLISH packet has its original packet identifier.
     func arrived(_ delivery: Delivery, at profile: MQTTApplication.WorkloadProfile) {
         guard profile.isPersistent, key(profile) == profile.name, delivery.qos == .exactlyOnce else { return }
         let message = Message(topic: delivery.topic, number: delivery.number)
@@ -200,7 +199,7 @@ final class MQTTChecker {
         )
     }
 
-    /// - Parameter isConnected: false if the broker has closed the connection behind this message.
+    /// - Parameter isConnected: false if the broker has closed the connection after this message.
     func delivered(_ delivery: Delivery, to profile: MQTTApplication.WorkloadProfile, isConnected: Bool) {
         let name = key(profile)
         let message = Message(topic: delivery.topic, number: delivery.number)
@@ -232,7 +231,7 @@ final class MQTTChecker {
         }
     }
 
-    /// During a fault, the disconnection that excuses a gap may come after later messages.
+    /// Checks for skipped messages. During a fault, the disconnection that permits a gap may follow later messages.
     private func checkForGap(before message: Message, _ name: String, _ subscriber: Subscriber, isConnected: Bool) {
         let skipped = subscriber.owed.filter { $0.topic == message.topic && $0 < message }
         guard let first = skipped.min(), !skipped.isDisjoint(with: subscriber.urgent) || isConnected && isCalm else {
@@ -243,8 +242,8 @@ final class MQTTChecker {
 
     // MARK: Retained messages
 
-    /// If a subscriber skips the successor of its retained message, it would have kept an outdated value had the
-    /// publisher stopped there.
+    /// Checks that a subscriber gets the successor of its retained message. Otherwise it would have kept an outdated
+    /// value if the publisher had stopped there.
     private func followRetained(_ message: Message, isRetained: Bool, _ name: String, _ subscriber: inout Subscriber) {
         guard !isRetained else {
             subscriber.replayed[message.topic] = message.number
@@ -271,7 +270,7 @@ final class MQTTChecker {
         register(Message(topic: "wills/\(name)", number: connection), connection: nil)
     }
 
-    /// A publisher with a will uses its name as its topic.
+    /// Checks that a will does not follow a message of the client's next connection. Its topic is the client's name.
     private func checkOrderOfWill(_ message: Message, _ name: String, _ subscriber: inout Subscriber) {
         if let connection = publications[message]?.connection {
             subscriber.connections[message.topic] = max(subscriber.connections[message.topic] ?? 0, connection)

@@ -3,7 +3,7 @@ import MQTTStore
 import Primitives
 import Topology
 
-/// Applies the committed entries of each MQTT store without interruption, and compares the replicas with the result.
+/// Applies the committed entries of each MQTT store to a reference machine, and compares the replicas with it.
 final class MQTTStoreModel {
     private unowned let simulation: Simulation
     private var machines: [GroupID: MQTTStoreMachine] = [:]

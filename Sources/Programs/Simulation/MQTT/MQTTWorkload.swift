@@ -8,7 +8,7 @@ final class MQTTWorkload {
 
     /// The client whose session expires if it stays away for too long.
     static let commuter = "commuter"
-    /// The clean subscriber that never leaves, so that only the broker can excuse a missing message.
+    /// The clean subscriber that never disconnects, so that it may miss a message only if the broker disconnects it.
     private static let panel = "panel"
 
     private static let clients = [
@@ -71,7 +71,7 @@ final class MQTTWorkload {
         sleeper?.crashed(process)
     }
 
-    /// Publishing begins once every persistent session is owed all messages.
+    /// Whether every non-expiring persistent session has subscribed. Publishing begins only then.
     var areSessionsSubscribed: Bool {
         applications.allSatisfy {
             $0.isSubscribed || !$0.profile.isPersistent || $0.profile.expires || $0.profile.subscriptions.isEmpty
@@ -96,7 +96,7 @@ final class MQTTWorkload {
         }
     }
 
-    /// Lets the clients that wait for it subscribe while a retained message is on its way.
+    /// Lets the clients with `racesUpdates` subscribe while a retained message is in flight.
     func retainedValueIsChanging() {
         for application in applications where application.profile.racesUpdates { application.subscribeSoon() }
     }

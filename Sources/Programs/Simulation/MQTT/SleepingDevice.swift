@@ -12,7 +12,7 @@ final class SleepingDevice {
     private unowned let simulation: Simulation
     private var random: SeededRandom
     private var connection: SimulatedMQTTConnection?
-    /// The number of expiries from the last accepted CONNECT packet to its answer.
+    /// The range of the model's expiry count between the last accepted CONNECT packet and its CONNACK.
     private var knownExpiries: ClosedRange<Int>?
     /// An attempt without an answer may have created a session that the client does not know of.
     private var unansweredAttempts = 0

@@ -17,7 +17,7 @@ struct EntryEffects {
     var sealed: Set<CommandName> = []
     /// The commands whose message or consumer was refused.
     var refused: Set<CommandName> = []
-    /// Sessions that had commands in the entry.
+    /// The sessions that had commands in the entry.
     var heard: Set<SessionID> = []
     /// Sessions that the leader's commands closed.
     var closed: [SessionID] = []
@@ -25,7 +25,7 @@ struct EntryEffects {
     var early: [(answers: Int, delivery: Delivery)] = []
     /// The gets and drains that the model has applied.
     var answersDone = 0
-    /// The early messages that the model has delivered, and that the queue has by the end of the current command.
+    /// The number of early deliveries that the model has applied, and that the queue has made by the current command.
     var earlyDone = 0
     var earlyLimit = Int.max
     /// The messages that each edit has changed, as a mask.
@@ -78,7 +78,7 @@ struct EntryEffects {
         }
     }
 
-    /// Makes a delivery of each early message, because one effect may join grouped messages from different moments.
+    /// Splits the early deliveries into single messages, because one effect may span several commands.
     mutating func splitEarly() {
         early = early.flatMap { answers, run in
             (0..<run.count).map { offset in

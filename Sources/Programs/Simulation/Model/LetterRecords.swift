@@ -18,13 +18,12 @@ struct LetterRecords {
         }
     }
 
-    /// The letters that the current entry has stored, with the names of the queues that they came from.
+    /// The dead letters that the current entry has stored, with the names of their source queues.
     private(set) var stored: [(death: Death, source: String, isNumbered: Bool)] = []
-    /// The deaths that messages can die which the current entry has stored or revived.
+    /// The next possible death of each message that the current entry has stored or revived.
     private(set) var possible: [Death] = []
-    /// The letters that the current entry has settled.
     private(set) var settled: [(death: Death, stamp: MessageStamp)] = []
-    /// How often each letter was settled. A queue may hold several copies of a message.
+    /// How often each dead letter was settled. A queue may hold several copies of a message.
     private(set) var settlements: [Death: Int] = [:]
     /// Messages that were refused and became dead letters.
     var refused: Set<UInt64> = []

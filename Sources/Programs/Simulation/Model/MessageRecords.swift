@@ -1,8 +1,8 @@
 import QuorumQueue
 
-/// What has happened to a queue's messages, which are given by their numbers.
+/// The past events of a queue's messages, by message number.
 struct MessageRecords {
-    /// The count of the last stored message of each publisher.
+    /// The `MessageStamp.number` of each publisher's last stored message.
     var newestOfPublisher: [UInt64: UInt64] = [:]
     /// The messages that the queue has refused at some time.
     var refused: Set<UInt64> = []
@@ -10,7 +10,7 @@ struct MessageRecords {
     var assignments: [UInt64: Int] = [:]
     /// The messages that a new leader has reserved for a fast worker.
     var reserved: Set<UInt64> = []
-    /// The messages that the queue has dropped or purged.
+    /// The number of messages that the queue has dropped or purged.
     var dropped: UInt64 = 0
 }
 

@@ -3,7 +3,7 @@ import QuorumQueue
 /// The publishing IDs that the queue has accepted, for deduplication.
 struct NumberedMessages {
     private var taken: [UInt64: Set<UInt64>] = [:]
-    /// The ID up to which each publisher's messages are duplicates: the highest one before machine version 3.
+    /// The ID up to which each publisher's messages are duplicates. It is the highest ID before machine version 3.
     private var floors: [UInt64: UInt64] = [:]
     private var hasGaps = false
 

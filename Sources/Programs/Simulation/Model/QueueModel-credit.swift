@@ -1,7 +1,7 @@
 import Primitives
 import QuorumQueue
 
-/// What a queue's log says about its consumers with credit. Their tags are unique in a run.
+/// The model's state of the consumers that use AMQP 1.0 credit. Their tags are unique in a run.
 struct CreditRecords {
     struct Assignment: Hashable {
         var tag: String
@@ -9,9 +9,9 @@ struct CreditRecords {
     }
 
     var attached: [String: ConsumerID] = [:]
-    /// The number of entries before the consumer's latest drain that found no further message for it.
+    /// For each consumer, the number of entries before its latest drain that found no further message.
     var emptyDrains: [String: Int] = [:]
-    /// The deliveries of messages that no consumer had marked before.
+    /// The deliveries of messages that had no annotation from the outcome `modified`.
     var unmarked: Set<Assignment> = []
 }
 

@@ -1,10 +1,10 @@
 import Primitives
 import QuorumQueue
 
-/// What a queue's log says about its groups, delivery limits and pause.
+/// The model's state of a queue's message groups, delivery limits and pause.
 struct WorkRecords {
     var lookahead = LookaheadRecords()
-    /// Whether the queue has ever had any of them.
+    /// Whether the queue has ever had groups, limits or a pause.
     var isUsed = false
     var pausedUntil: UInt64 = 0
     var keys = KeyRecords()
@@ -19,10 +19,10 @@ struct WorkRecords {
     var groupRates: [UInt32: RateRecord] = [:]
 }
 
-/// Checks that every period has at most a burst of deliveries more than its share of a rate, rounded up.
+/// Checks that the deliveries in any period exceed the rate by at most one burst, rounded up.
 struct RateRecord {
     private var count = 0
-    /// A delivery's lead is how far it is ahead of an even schedule. The worst period begins at the least one.
+    /// A delivery's lead is how far it is ahead of an even schedule. The worst period begins at the smallest lead.
     private var leastLead = Int.max
     private(set) var lastTime: UInt64?
 
@@ -51,7 +51,7 @@ extension QueueModel {
     /// Whether a group may be full. Within an entry, the model may deliver a message earlier than the queue did.
     func mayRefuse(_ options: PublishOptions) -> Bool {
         guard rules.limits.grouping != 0, rules.limits.groupMaxLength != 0 else { return false }
-        // Any group of a transaction may lack the room for all of its messages.
+        // A transaction is refused if any of its groups lacks room.
         return options.isInTransaction
             || options.group != 0
                 && live.values.count { $0.group == options.group && !$0.hasEnded } >= rules.limits.groupMaxLength

@@ -1,12 +1,12 @@
 import Primitives
 import QuorumQueue
 
-/// The messages that reach a consumer before the log assigns them.
+/// The model's state of speculative delivery (lookahead): messages that reach a consumer before the log assigns them.
 struct LookaheadRecords {
     var limits: [ConsumerID: Int] = [:]
-    /// By position: the consumer whose client has got a message that is waiting or reserved. The log has to agree.
+    /// The consumer that has received each waiting or reserved message, by position. The log must agree.
     var promised: [UInt64: ConsumerID] = [:]
-    /// The consumer that holds messages since a change of leader, and the numbers of those that it was not sent since.
+    /// The consumer for which a new leader has reserved messages, and the delivery numbers that it has not sent yet.
     var reserved: (consumer: ConsumerID, numbers: Range<UInt64>)?
     var isOvertaken = false
 
@@ -18,7 +18,7 @@ struct LookaheadRecords {
 extension QueueModel {
     /// Records that a client has got a message for the first time.
     ///
-    /// - Returns: whether the message is still waiting, and its consumer may have been sent it ahead.
+    /// - Returns: whether the message is still waiting, and may have been delivered speculatively to this consumer.
     mutating func noteFirstDelivery(of message: UInt64, to tag: String, at receiver: Receiver) -> Bool {
         func isMeant(_ id: ConsumerID) -> Bool {
             consumers[id]?.tag == tag && consumers[id]?.isAttached == true
@@ -49,13 +49,13 @@ extension QueueModel {
         return waiting.sorted(by: <).prefix(count).map(\.1)
     }
 
-    /// Fails if a message that a client has goes anywhere but to its consumer.
+    /// Fails if a speculatively delivered message is assigned to anyone but its receiver.
     mutating func keepPromise(of position: UInt64, to consumer: ConsumerID?) {
         guard let promised = work.lookahead.promised.removeValue(forKey: position), promised != consumer else { return }
         fail("exclusive assignment", "\(promised) was sent a message ahead that the queue did not give it")
     }
 
-    /// Follows the reservation of a new leader's first entry.
+    /// Mirrors how a new leader's first entry reserves the messages that its predecessor may have delivered.
     mutating func reserveAhead() {
         for (id, limit) in work.lookahead.limits {
             let positions = nextWaiting(limit).prefix { wait(of: $0) == .held(id) }
@@ -96,13 +96,13 @@ extension QueueModel {
         }
     }
 
-    /// Runs before a command that is not a publish.
+    /// Releases the reservation before any command of its session other than a publish or a settlement.
     mutating func reviewReserved(before command: Command, of session: SessionID) {
         if case .settle = command { return }
         if session == work.lookahead.reserved?.consumer.session { releaseReserved(isLost: false) }
     }
 
-    /// - Parameter isLost: whether the consumer has gone, so that it may have got any of the messages.
+    /// - Parameter isLost: whether the consumer is gone, so that it may have received any of the messages.
     mutating func releaseReserved(isLost: Bool) {
         guard let (id, numbers) = work.lookahead.reserved.take() else { return }
         let receiver = Receiver(node: id.session.gateway.node, incarnation: id.session.incarnation)

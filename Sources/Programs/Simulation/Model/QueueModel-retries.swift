@@ -1,8 +1,8 @@
 import QuorumQueue
 
-/// What a queue's log says about refused messages.
+/// The model's state of back-offs and refused dead letters.
 struct RetryRecords {
-    /// No message backs off after this time.
+    /// The time at which the last back-off ends.
     var backOffEnd: UInt64 = 0
     /// The last refused dead letter of each session, until the session has heard of the refusal.
     var refusedLetters: [SessionID: UInt64] = [:]
@@ -12,7 +12,7 @@ struct RetryRecords {
     }
 }
 
-// The invariants of retries from version 6 on: they keep their order, and a poison message ends.
+// The invariants of retries, from machine version 6 on: they keep their order, and a poison message is given up.
 extension QueueModel {
     func isSuspect(_ message: Message) -> Bool { rules.deliveryLimit.map { message.losses > $0 / 2 } ?? false }
 

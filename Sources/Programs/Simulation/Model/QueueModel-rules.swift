@@ -9,7 +9,7 @@ extension QueueModel {
         return rules.maxPriority.map { min(priority ?? 0, $0) } ?? ReadyOrder.usualPriority
     }
 
-    // MARK: What consumers say
+    // MARK: Settlements
 
     /// - Parameter due: replaces the queue's delayed retry.
     mutating func requeue(_ position: UInt64, _ reason: ReturnReason, until due: WallTime? = nil) {
@@ -41,7 +41,7 @@ extension QueueModel {
         live[position] = message
     }
 
-    /// Whether the message has ten more attempts, because its retries were short and nobody has chosen the limit.
+    /// Whether the message gets ten more attempts, because its retries were short and the limit is only the default.
     private func hasSecondRound(_ message: Message, _ reason: ReturnReason, wasFetched: Bool) -> Bool {
         guard behaviour.extendsDefaultDeliveryLimit, rules.deliveryLimit == 20, !rules.hasChosenDefaultLimit,
             rules.delayedRetry == .refused,
@@ -89,7 +89,7 @@ extension QueueModel {
         }
     }
 
-    // MARK: Deaths
+    // MARK: Dead letters
 
     /// Returns why the message cannot be dead-lettered for `reason`, or nil if it can.
     func objection(to reason: DeathReason, of message: Message) -> String? {
@@ -191,7 +191,7 @@ extension QueueModel {
         }
     }
 
-    /// From version 5 on, a queue's own dead letters are no reason to refuse an incoming one.
+    /// Checks that a queue's own dead letters do not make it refuse an incoming one, from machine version 5 on.
     mutating func checkRefusal(ofLetter stamp: MessageStamp) {
         guard behaviour.recordsLengths, rules.maxLengthBytes == nil, let limit = rules.maxLength else { return }
         let alive = live.values.count { $0.death == nil }

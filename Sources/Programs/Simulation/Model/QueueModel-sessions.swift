@@ -180,7 +180,7 @@ extension QueueModel {
         }
     }
 
-    /// Nothing that the deletion's conditions protect may be in the queue.
+    /// Checks that the queue meets the conditions of its deletion.
     mutating func seal(_ command: Command) {
         guard case .seal(let conditions) = command else { return }
         sealConditions = conditions
@@ -210,7 +210,7 @@ extension QueueModel {
     }
 
     /// Requeues a lost consumer's messages. A failure counts for the suspected poison messages, or else for the oldest
-    /// one. Every message from `basic.get` counts as failed.
+    /// message. Every message from `basic.get` counts as failed.
     private mutating func requeueRemaining(_ numbers: ClosedRange<UInt64> = 1...UInt64.max, by consumer: ConsumerID) {
         if behaviour.replacesLostConsumers, consumers[consumer]?.takesDeadLetters ?? false {
             return requeueAll(of: consumer, .unused)

@@ -2,8 +2,8 @@ import Messages
 import Primitives
 import QuorumQueue
 
-/// A simple model of a queue's contents, computed from the committed log. A real state machine beside it chooses the
-/// deliveries, and the model checks each choice against the rules.
+/// A simple model of a queue's contents, computed from the committed log. A real `QueueMachine` applies the same
+/// entries and chooses the deliveries, and the model checks each choice against the rules.
 struct QueueModel {
     enum MessageLocation { case waiting, held(ConsumerID, number: UInt64) }
 
@@ -11,7 +11,6 @@ struct QueueModel {
         var stamp: MessageStamp
         var location = MessageLocation.waiting
         var wasDelivered = false
-        /// Among undelivered messages, higher priorities go first.
         var priority = ReadyOrder.usualPriority
         /// Whether the message was requeued or delayed, which puts it ahead of the others.
         var isReturned = false
@@ -19,7 +18,6 @@ struct QueueModel {
         var expiry = UInt64.max
         /// The earliest delivery time, in milliseconds of wall time.
         var due: UInt64 = 0
-        /// Deliveries that count as failed.
         var failures: UInt32 = 0
         /// The number of consumers that were lost while they held the message.
         var losses: UInt32 = 0
@@ -37,7 +35,7 @@ struct QueueModel {
         /// How often the message was dead-lettered before it came to this queue.
         var earlierDeaths: Int64 = 0
         var group: UInt32 = 0
-        /// Whether the message is parked and keeps its slot.
+        /// Whether the message is parked and still uses one of its group's concurrency slots.
         var holdsGroup = false
         /// The key that the message took when it was stored.
         var job: JobKey?
@@ -57,7 +55,6 @@ struct QueueModel {
         var isExclusive = false
         var isAttached = true
         var nextNumber: UInt64 = 1
-        /// Positions held, by delivery number.
         var held: [UInt64: UInt64] = [:]
         var tag = ""
         /// The highest delivery number that the consumer may get; nil unless it uses credit.
@@ -71,7 +68,7 @@ struct QueueModel {
         var capacity: Int { min(Int(prefetch) - held.count, creditLimit.map { Int($0) + 1 - Int(nextNumber) } ?? .max) }
     }
 
-    /// A process whose clients consume.
+    /// A process whose clients have received messages.
     struct Receiver: Hashable {
         var node: NodeID
         var incarnation: Incarnation
@@ -80,10 +77,9 @@ struct QueueModel {
     /// What became of a message that is no longer in the queue.
     enum Fate {
         case settled, discarded, purged
-        /// The queue was full.
         case refused
-        /// The queue dropped the message and had no dead-letter exchange. Or it sent the message as settled on an AMQP
-        /// 1.0 link, whose client may have discarded it while detaching.
+        /// The queue dropped the message and had no dead-letter exchange, or sent it pre-settled on an AMQP 1.0 link,
+        /// whose client may have discarded it while detaching.
         case dropped
         /// Taken and settled as a dead letter.
         case deadLettered
@@ -128,13 +124,13 @@ struct QueueModel {
     var letters = LetterRecords()
     var order = ReadyOrder()
     var active = ActiveConsumer()
-    /// The queue is being deleted, and takes nothing any more.
+    /// Whether the queue is being deleted, and accepts no more commands.
     var isSealed: Bool { sealConditions != nil }
     var sealConditions: SealConditions?
     var deadLetterConsumer: ConsumerID?
     /// Whether the current entry may have dropped messages before it delivered or removed others.
     private(set) var isStepwise = false
-    /// The state machine's state of each message after the current entry, computed on demand.
+    /// The state of each message in `machine` after the current entry, computed on demand.
     private var waits: [UInt64: MessageWait]?
 
     private(set) var fault: (invariant: String, detail: String)?
@@ -181,7 +177,7 @@ struct QueueModel {
         var isRefused = false
     }
 
-    /// - Parameter identify: the number of the message in this queue that a stamp stands for; nil when there is none.
+    /// - Parameter identify: returns the number of a stamped message in this queue, or nil if there is none.
     mutating func apply(_ entry: Entry, identify: (MessageStamp) -> UInt64?) {
         letters.beginEntry()
         (work.stored, work.assigned) = ([], [])
@@ -289,19 +285,19 @@ struct QueueModel {
         }
     }
 
-    /// Whether a message may do anything but wait for a consumer.
+    /// Whether a message can expire, be dropped or be delayed, so that `reconcile` has to run.
     private var hasRules: Bool {
         var plain = QueueRules()
         plain.deliveryLimit = nil
         plain.delayedRetry = .disabled
-        // Without options, messages are all alike.
+        // Priority settings have no effect unless publishers use priorities.
         plain.isClassic = rules.isClassic
         plain.maxPriority = rules.maxPriority
         return hasOptions || work.isUsed || rules != plain
     }
 
-    /// Applies the deliveries that a full queue makes before it refuses messages. The effects do not say when they
-    /// happened, so each is applied as soon as it is possible.
+    /// Applies the deliveries that the queue has made in the middle of the entry, such as before it refuses a message.
+    /// The effects do not say when they happened, so each is applied as soon as it is possible.
     private mutating func deliverEarly(_ reported: inout EntryEffects) {
         if !reported.early.isEmpty || hasActiveGivenBack(reported) { replaceSuspendedActive() }
         while let (answers, delivery) = reported.early.first, answers <= reported.answersDone, isPossible(delivery) {
@@ -313,8 +309,8 @@ struct QueueModel {
         }
     }
 
-    /// Whether the single active consumer of an unreachable node was replaced without a delivery, because its messages
-    /// may have expired. Messages that it returns itself in this entry are no evidence.
+    /// Whether the single active consumer of an unreachable node has lost its messages without a new delivery, as
+    /// happens if they have expired. Messages that the consumer itself returns in this entry do not count.
     private mutating func hasActiveGivenBack(_ reported: EntryEffects) -> Bool {
         guard rules.singleActiveConsumer, let id = active.id, suspended.contains(id.session),
             !reported.heard.contains(id.session)
@@ -337,7 +333,7 @@ struct QueueModel {
         }
     }
 
-    /// Returns the state machine's state of a message after the current entry.
+    /// Returns the state of a message in `machine` after the current entry.
     mutating func wait(of position: UInt64) -> MessageWait? {
         if waits == nil {
             var found: [UInt64: MessageWait] = [:]
@@ -367,7 +363,7 @@ struct QueueModel {
         if isRefused { records.refused.insert(number) }
         let isMoved = job?.header.action == .receipt || job?.header.action == .move
         if isMoved && checkRepeat(ofMoved: number, at: position, options, name, isRefused: isRefused) { return }
-        // Moved messages keep their order like dead letters, except delayed ones, for which there is always room.
+        // Moved messages keep their order as dead letters do, except delayed ones, which are never refused for length.
         let isBehindRefusal =
             !(isMoved && options.delay != nil)
             && checkLetterOrder(options, name.session, name.sequence, isRefused: isRefused)
@@ -379,7 +375,7 @@ struct QueueModel {
         if takesLetters {
             // A message can die more than once. `DeadLetterCheck` looks for duplicates.
         } else if letters.refused.contains(stamp.message) || isMoved && work.jobs.erased.contains(number) {
-            // A publisher may repeat a refused message that was dead-lettered, and a mover one that was erased.
+            // A publisher may resend a refused message that was dead-lettered, and a move may resend a deleted message.
         } else if let known = fates[stamp.message] {
             guard case .refused? = known else { return fail("dedup", "message \(stamp.message) was stored twice") }
         } else if !isMoved, let newest = records.newestOfPublisher[stamp.publisher], newest >= stamp.number {

@@ -1,6 +1,6 @@
 import Primitives
 
-/// When the event loops of a process, which share one processor, can run their next task.
+/// Tracks when the event loops of a process, which share one processor, can run their next task.
 struct LoopTime {
     private static let probePeriod = Interval.milliseconds(200)
 

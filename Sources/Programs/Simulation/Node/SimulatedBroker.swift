@@ -9,12 +9,11 @@ import QueueHost
 import Replication
 import Topology
 
-/// The simulator's shell around `NodeWiring`: runs it on virtual event loops and clocks.
+/// Runs `NodeWiring` on virtual event loops and clocks.
 final class SimulatedBroker {
     unowned let process: SimulatedProcess
     let shard: Shard
     let queues: QueueService
-    /// The main loop is the first.
     let executors: [SimulatedLoop]
     private(set) var wiring: NodeWiring!
     private var lastPieceTicket: UInt64 = 0
@@ -102,7 +101,7 @@ extension SimulatedBroker: NodeDelegate {
     func deliver(_ output: ShardOutput) {
         let simulation = process.simulation
         let queueOutput = output.shard == 0 ? queues.takeOutput() : output.workerQueues
-        // Without streams there is only the search for orphaned files, which must not draw random numbers.
+        // Without streams, the only job is the search for orphaned files, which must not draw random numbers.
         if simulation.streams != nil || simulation.shovels != nil {
             streamFiles.run(queueOutput.streamJobs, of: output.shard)
         }

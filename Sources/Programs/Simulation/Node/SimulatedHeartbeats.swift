@@ -10,7 +10,6 @@ final class HeartbeatStream {
     /// The connection's number in the receiver's `ConnectionOrder`.
     let number: UInt64
     let began: Instant
-    /// When the last heartbeat that was sent arrives.
     var lastArrival = Instant.zero
     /// Whether the end of the handshake has been sent. It travels with the first heartbeat.
     var hasSentWelcome = false
@@ -84,7 +83,7 @@ extension SimulatedProcess {
         return heartbeats.outbound[peer]
     }
 
-    /// Gives up the heartbeat connection to a peer, and begins a new one if the peer can be reached.
+    /// Abandons the heartbeat connection to a peer, and opens a new one if the peer can be reached.
     func dialHeartbeats(to peer: NodeID) {
         let receiver = simulation.network.isCut(node, peer) ? nil : simulation.process(peer)
         heartbeats.outbound[peer] = receiver.map { HeartbeatStream(to: $0) }
@@ -134,7 +133,7 @@ extension SimulatedProcess {
         }
     }
 
-    /// A connection of a dead process was reset by its kernel.
+    /// Handles the reset of a connection by the kernel of a crashed peer.
     func peerReset(_ peer: NodeID, _ incarnation: Incarnation) {
         watch { $0.linkReset(peer, incarnation, now: now, into: &$1) }
     }

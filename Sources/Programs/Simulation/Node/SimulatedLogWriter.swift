@@ -2,8 +2,8 @@ import LogStore
 import Primitives
 import Replication
 
-/// The threads around a `LogWriterCore`. A crash can come between a write and its sync, and the jobs of compaction,
-/// segment preparation and the scrub run beside both.
+/// Simulates the threads around a `LogWriterCore`. A crash can fall between a write and its sync, and compaction,
+/// segment preparation and the scrub run concurrently with both.
 final class SimulatedLogWriter {
     private typealias Frame = FrameWrite<VirtualDisk.File>
 
@@ -17,15 +17,15 @@ final class SimulatedLogWriter {
     private var isInRound = false
     private var wakeTime = Instant.distantFuture
     private var isPreparationUrgent = false
-    /// When the last event reaches the main loop, which gets them in order.
+    /// When the last event reaches the main loop. Events arrive in order.
     private var lastEvent = Instant.zero
     private(set) var lastFrame: UInt64
 
-    /// The submissions so far, those before compaction's last answer, and those that are durable.
+    /// The numbers of all submissions, of those before compaction's last liveness answer, and of the durable ones.
     private var counts = (submitted: 0, answered: 0, durable: 0)
     /// The previous write, if it is to be misdirected.
     private var misdirection: DiskDamage.Misdirection?
-    /// For a planted bug: where the previous write stands in its file.
+    /// For a planted bug: the byte range of the previous write.
     private var previousWrite: Range<Int>?
 
     init(_ log: NodeLog<VirtualDisk>, of process: SimulatedProcess) {
@@ -181,7 +181,7 @@ final class SimulatedLogWriter {
         post { $0.reclaimOutcome = outcome }
     }
 
-    /// A segment may go only when no replica refers to it, and the records that made its entries obsolete are durable.
+    /// Checks that no replica refers to the segment, and that the records which made its entries obsolete are durable.
     private func checkRetirement(of segment: UInt32) {
         let subject = "\(process.node) removes segment \(segment)"
         if counts.durable < counts.answered {

@@ -1,8 +1,8 @@
 import Gateway
 import Primitives
 
-/// An event loop of a simulated process. Its tasks run in order, but late by a delay of their own, while its clients'
-/// bytes are handled at once. It pauses and stalls with its process, and can also stall alone.
+/// An event loop of a simulated process. Its tasks run in order after a random delay, while its clients' bytes are
+/// handled at once. It pauses and stalls with its process, and can also stall alone.
 ///
 /// A simulation runs on one thread, so nothing here is shared between threads.
 final class SimulatedLoop: LoopExecutor, @unchecked Sendable {
@@ -10,7 +10,7 @@ final class SimulatedLoop: LoopExecutor, @unchecked Sendable {
     /// The longest that the loop serves its sockets before it runs its tasks.
     private let longestDelay: Interval
     private var random: SeededRandom
-    /// When the last task that was submitted runs.
+    /// When the last submitted task runs.
     private var lastTask = Instant.zero
     private(set) var stalledUntil = Instant.zero
     /// The work that became due during a stall, in order.
@@ -22,7 +22,7 @@ final class SimulatedLoop: LoopExecutor, @unchecked Sendable {
         random = SeededRandom(seed: seed)
     }
 
-    /// False from the beginning of a stall until the loop takes up the work that has waited.
+    /// False from the start of a stall until the loop runs its backlog.
     private(set) var isRunning = true
 
     func stall(until time: Instant) {
@@ -34,7 +34,6 @@ final class SimulatedLoop: LoopExecutor, @unchecked Sendable {
         }
     }
 
-    /// Does the work now, or after the stall.
     func run(_ work: @escaping () -> Void) {
         if isRunning { work() } else { backlog.append(work) }
     }

@@ -45,7 +45,6 @@ extension SimulatedProcess {
         driver.peers.notAdmitted(refusal)
     }
 
-    /// Learns of a node that is about to join.
     func addPeer(_ peer: NodeID) {
         if !peers.contains(peer) { peers.append(peer) }
         liveness.add(peer, now: now)

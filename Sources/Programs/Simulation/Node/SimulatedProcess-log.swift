@@ -3,7 +3,7 @@ import Primitives
 import QuorumQueue
 import Replication
 
-// A shard's log records, reads and snapshot work, as `ShardIO` passes them to other threads.
+// Performs a shard's log writes, reads and snapshot work, in place of `ShardIO`.
 extension SimulatedProcess {
     func perform(_ output: ShardOutput, of shard: Shard) {
         if !output.records.isEmpty { submit(output.records, ticket: output.ticket) }

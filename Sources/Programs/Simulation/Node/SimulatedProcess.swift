@@ -8,14 +8,14 @@ import QueueHost
 import Replication
 import Topology
 
-/// One process of a node: production's `NodeDriver` and failure detector, in a virtual shell. A process lives from a
+/// One process of a node: the production `NodeDriver` and failure detector with simulated I/O. A process lives from a
 /// start to a crash, and its disk survives it.
 final class SimulatedProcess {
     unowned let simulation: Simulation
     let node: NodeID
     /// The highest feature level of the process's release.
     let level: FeatureLevel
-    /// The nodes that the peer links know.
+    /// The nodes to which the process opens peer links.
     var peers: [NodeID]
     let shard: Shard
     private(set) var driver: NodeDriver!
@@ -24,9 +24,9 @@ final class SimulatedProcess {
     private(set) var isAlive = true
     /// The actions that became due while each `Strand` was paused, in order.
     private var backlogs: [Ring<() -> Void>] = [Ring(), Ring()]
-    /// Nothing of the process runs before this moment.
+    /// No thread of the process runs before this moment.
     var pausedUntil = Instant.zero
-    /// How much later than the event loop the other threads continue after a pause.
+    /// How much later than the event loop the other threads resume after a pause.
     var threadLag = Interval.zero
     var loopTime = LoopTime()
     /// The selection of replicas to check, for each shard.
@@ -55,9 +55,7 @@ final class SimulatedProcess {
     /// When the last write of a small file ends.
     private var lastFileJob = Instant.zero
 
-    /// The factor by which the disk is currently slowed.
     var diskSlowness: UInt64 = 1 { didSet { simulation.disturbed(node, until: now + .seconds(4)) } }
-    /// The disk answers nothing before this moment.
     var diskStalledUntil = Instant.zero {
         didSet { simulation.disturbed(node, until: diskStalledUntil + .seconds(1)) }
     }
@@ -67,9 +65,9 @@ final class SimulatedProcess {
     var plantedSnapshotSizes: [GroupID: Int] = [:]
 
     var log: NodeLog<VirtualDisk> { writer.log }
-    /// What `check ready` answers.
+    /// The result of `check ready`.
     var isReady: Bool { isAnnounced && shard.readiness.serviceObstacle == nil }
-    /// Keeps a reply to an earlier process from reaching a channel with the same number.
+    /// Differs for each process, so that a direct reply to an earlier process cannot reach a channel of this one.
     var secret: String { "secret\(startedAt.nanoseconds)" }
     var isAnnounced: Bool { broker.wiring.announcer.isAnnounced }
 
@@ -145,7 +143,7 @@ final class SimulatedProcess {
         simulation.scheduler.at(now + delay, .threads, of: self, action)
     }
 
-    /// The parts of a process that can be held up separately: the event loop, and all other threads.
+    /// The parts of a process that can be stalled separately: the event loop, and all other threads.
     enum Strand: Int {
         case loop
         case threads
@@ -186,7 +184,7 @@ final class SimulatedProcess {
         simulation.disturbed(node, until: now + time)
     }
 
-    /// When the process is not paused any more, and its main loop is free.
+    /// The end of the process's pause and of its main loop's current work.
     var busyUntil: Instant { max(pausedUntil, loopTime.freeAt) }
 
     /// Ends the draining of the node, as `NodeBroker` does at an operator's request.
@@ -208,9 +206,9 @@ final class SimulatedProcess {
 
     func setNeedsFlush() { driver.setNeedsFlush() }
 
-    /// Applies the run's settings and planted bug to a shard, whose replicas come and go.
+    /// Applies the run's settings and planted bug to a shard. It is called repeatedly, to reach new replicas.
     func prepare(_ shard: Shard) {
-        // The workload is too small to have its batches cut otherwise.
+        // The workload is too small to reach the default limit, which splits batches.
         if simulation.options.seed.isMultiple(of: 3) { shard.mqttStores?.workLimit = 16 }
         if shard.clock.usesLocalClock { simulation.clocks.trustClock(of: node) }
         guard let plant = simulation.plant else { return }
@@ -225,7 +223,7 @@ final class SimulatedProcess {
         broker.plant(bug)
     }
 
-    /// Shows the output of a shard's tick to the checks.
+    /// Passes the output of a shard's tick to the checkers.
     func inspect(_ output: ShardOutput, of shard: Shard) {
         simulation.checker.observe(self, shard, output)
         simulation.cluster.releases.check(output, of: self, shard)
@@ -266,7 +264,7 @@ extension SimulatedProcess: NodeShell {
     func setDiskAlarm(_ isRaised: Bool) { writer.post { $0.hasDiskAlarm = isRaised } }
     func lendSegment() { writer.post { $0.lendsSegment = true } }
 
-    /// A virtual file has no inode, so the volume holds what the stamp says. The directory's sync is real.
+    /// A virtual file has no inode, so `Volume.isCopy` stands in for the `DirectoryStamp`. The directory sync is real.
     func renewStamp() {
         runFileJob { [unowned self] in
             guard !disk.isFull, (try? disk.syncDirectory()) != nil else { return }

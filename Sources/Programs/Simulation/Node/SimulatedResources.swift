@@ -5,12 +5,12 @@ import QueueHost
 import QuorumQueue
 import Replication
 
-/// What a process measures of its memory and its disk. Of the memory, only the remembered job keys are modelled.
+/// Simulates a process's readings of memory and disk use. Only remembered job keys use memory.
 struct SimulatedResources {
     private static let keySize: UInt64 = 100
 
     var isDiskLow = false
-    /// Until this time, something else uses as much memory as the limit allows.
+    /// Until this time, another program uses all the memory that the limit allows.
     var pressureUntil = Instant.zero
     private var largestRead = 0
 

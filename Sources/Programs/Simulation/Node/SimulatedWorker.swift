@@ -17,7 +17,7 @@ final class SimulatedWorker {
     private var timerDeadline = Instant.distantFuture
     private var lastReport = Instant.zero
     private var routes: [NodeID: PeerRoute] = [:]
-    /// Payloads of peer links that the worker does not know yet. A real connection would not have opened yet.
+    /// Payloads from peer links that the worker does not know yet. A real worker's connection would not be open yet.
     private var early: [(route: PeerRoute, payload: Bytes)] = []
 
     init(_ worker: WorkerShard, of process: SimulatedProcess, seed: UInt64) {
@@ -137,7 +137,7 @@ extension SimulatedWorker: WorkerPort {
     func resume() {}
 }
 
-// The shards of a process, as the checker and the faults see them: without the main shard's help, and without delay.
+// Direct access to the shards of a process, for the checkers and the fault injectors.
 extension SimulatedProcess {
     var shards: [Shard] { [shard] + workers.map(\.shard) }
 

@@ -3,7 +3,7 @@ import Primitives
 import Replication
 import Topology
 
-/// Checks what an operator relies on: IDs that are never reused, and a status that promises no more than is there.
+/// Checks that group IDs are never reused, and that the reported fault tolerance never exceeds the real one.
 struct OperatorChecks {
     static let uniqueIDs = "a group ID names one queue"
     static let trueTolerance = "reported fault tolerance"
@@ -12,10 +12,10 @@ struct OperatorChecks {
     /// Every queue that was ever declared, even if a recovery has discarded it.
     private var declared: [GroupID: QueueRecord] = [:]
 
-    /// The logs of the last recovery. An uncommitted entry there may have been overwritten in the discarded history, of
-    /// which no surviving disk has a trace.
+    /// The surviving logs of the last recovery. An uncommitted declaration in them may have been overwritten in a lost
+    /// log, so its group ID can legitimately appear twice.
     var recovered: SurvivingReplicas?
-    /// When each node last ended its wait for the other nodes' confirmations.
+    /// When each node last waited for its peers to verify its data directory.
     var verifiedAt: [NodeID: Instant] = [:]
 
     mutating func created(_ queue: QueueRecord, by entry: Entry, in simulation: Simulation) {
@@ -24,7 +24,7 @@ struct OperatorChecks {
         simulation.fail(Self.uniqueIDs, "\(queue.group) was '\(earlier.name)', and is now '\(queue.name)'")
     }
 
-    /// A second recovery from the same copies has the same range of IDs. Its nodes refuse those of the first.
+    /// A second recovery from the same copies reuses the range of IDs. The two clusters refuse each other's nodes.
     mutating func forgetQueues(from epoch: EpochRange) {
         declared = declared.filter { $0.key.rawValue < epoch.idFloor }
     }
@@ -42,8 +42,8 @@ struct OperatorChecks {
         Set(simulation.processes.filter(\.shard.readiness.isReliable).map { "\($0.node)" })
     }
 
-    /// Compares the report with the running voters of each queue's committed configuration. A promotion counts as
-    /// soon as the promoted replica has it. A dismissal is a fault that no command can cause.
+    /// Compares the report with the running voters of each queue's committed configuration. A promotion counts as soon
+    /// as the promoted replica has it. Groups from which the simulator has removed a member are exempt.
     static func checkTolerance(in simulation: Simulation) {
         guard simulation.checker.topology.isEnabled(.joiningReplicas) else { return }
         let reliable = reliableNodes(in: simulation)

@@ -1,8 +1,8 @@
 import Primitives
 import Replication
 
-/// The procedures that the operator of a run follows. Those that lose entries need runs of their own, because some
-/// workloads cannot take back what was confirmed.
+/// The procedures that a run's operator follows. The procedures that lose committed entries need separate runs, because
+/// some workloads cannot withdraw their confirms.
 enum OperatorRole {
     /// Replacing a disk, moving a directory, `rebalance` during an alarm, and `forget`.
     case membership
@@ -25,7 +25,7 @@ extension PlantedBug {
 }
 
 extension FaultPlan {
-    /// Leaves the disks and the members to the operator. Crashes, pauses and partitions go on meanwhile.
+    /// Turns off the faults of disks and membership, which would interfere with the operator. Other faults continue.
     mutating func prepare(for role: OperatorRole, _ options: SimulationOptions) {
         (damage, misdirection, diskLoss, disks) = (nil, 0, nil, DiskFaults())
         (move, memberRemoval, readmission, maintenance, wrongNodeID) = (nil, nil, nil, nil, nil)

@@ -45,7 +45,7 @@ final class RunbookOperator {
         }
     }
 
-    /// Repeats a command until `isDone`. If the faults prevent that for a while, they pause, and then it must succeed.
+    /// Repeats a command until `isDone`. After three seconds the faults pause, and the command must then succeed.
     private func wait(_ aim: String, repeating command: () -> Void = {}, until isDone: () -> Bool) -> Bool {
         let began = simulation.now
         var nextCommand = began
@@ -96,9 +96,9 @@ final class RunbookOperator {
         }
     }
 
-    /// Runs `place` on any event loop, once that has had the main loop's news of alarms and nodes.
+    /// Runs `place` on a random event loop, after that loop has received the main loop's alarms and node states.
     ///
-    /// - Parameter place: is told whether the news is still current, so that its choice can be checked.
+    /// - Parameter place: is told whether those are still current, so that its placement can be checked.
     private func onAnyLoop(of process: SimulatedProcess, _ place: @escaping (GatewayLoop, _ isCurrent: Bool) -> Void) {
         let (loop, executor) = process.broker.anyLoop()
         guard !loop.isMainLoop else { return place(loop, true) }
@@ -200,7 +200,7 @@ final class RunbookOperator {
         simulation.coverage.add(.rebalancedDuringAlarm)
     }
 
-    /// Runbook 2, with the same number for the new machine. The node may be running or lost.
+    /// Runbook 2, with the same node ID for the new machine. The old machine may be running or lost.
     private func forgetAndAdd(_ node: NodeID) {
         guard simulation.size > 3, awaitWholeCluster(), let store = topology.store(of: node) else { return }
         // With verified starts, the nodes that crash meanwhile would wait for the lost one.
@@ -249,7 +249,7 @@ final class RunbookOperator {
     private func restore(_ copies: [NodeID: Volume]) -> Bool {
         simulation.keptDown = Set(simulation.nodes)
         for node in simulation.nodes { simulation.crash(node, isMachine: true) }
-        // Start numbers come from the clock, which real restores give the time to pass all earlier ones.
+        // Incarnations come from the clock. A real restore takes long enough for it to pass all earlier incarnations.
         while simulation.nodes.contains(where: {
             simulation.seconds(of: $0) <= simulation.strays.newest[$0] ?? Incarnation(0)
         }) {

@@ -8,8 +8,7 @@ import Topology
 
 /// The newest format in a record or a message, with the feature level of the first release that can read it.
 ///
-/// The levels are those of `Versions.md` in `Replication`. They are written out, so that they do not follow a mistake
-/// in a feature gate.
+/// The levels are copied from `Versions.md` in `Replication`, so that a wrong feature gate cannot change them.
 struct Format: CustomStringConvertible {
     let level: UInt8
     private let subject: Any
@@ -26,7 +25,7 @@ struct Format: CustomStringConvertible {
         self = newest
     }
 
-    /// - Parameter levels: of the versions after the first release's. No release can read one that is missing.
+    /// - Parameter levels: the feature level of each version after the first release's. Later ones are invalid.
     private init?(_ name: String, versionOf bytes: Bytes, levels: [UInt8: UInt8]) {
         guard let version = bytes.withUnsafeBytes({ $0.first }), version >= levels.keys.min() ?? 0 else { return nil }
         self.init(levels[version] ?? .max, "\(name) \(version)")

@@ -3,8 +3,8 @@ import Primitives
 import Replication
 import Topology
 
-/// The release that each node has installed, by its highest feature level. It upgrades the nodes one by one, and checks
-/// that none writes or sends what another cannot read.
+/// Tracks each node's release by its feature level, and upgrades the nodes one by one. It checks that no node writes or
+/// sends a format that another cannot read.
 ///
 /// An earlier release is today's code with a lower level, so this tests the feature gates and not the old code.
 final class Releases {
@@ -16,7 +16,7 @@ final class Releases {
 
     init(_ simulation: Simulation) {
         self.simulation = simulation
-        // A node that joins later would be refused with an earlier release, so only founders have one.
+        // A joining node with an earlier release would be refused, so only the initial members have one.
         let founders = simulation.plan.nodes - simulation.plan.layout.joiners >= 5 ? 5 : 3
         outdated = simulation.plan.featureLevel < .newest ? (1...UInt16(founders)).map { NodeID($0) } : []
     }
@@ -63,7 +63,7 @@ final class Releases {
 
     // MARK: Checks
 
-    /// A record may reach any member in an append or a snapshot, and its own node may return to the earlier release.
+    /// Every node must be able to read a record: any member may receive it, and its writer may be downgraded.
     func check(_ output: ShardOutput, of process: SimulatedProcess, _ shard: Shard) {
         guard !output.records.isEmpty, case let common = commonLevel, common < .newest else { return }
         for record in output.records {

@@ -3,18 +3,18 @@ import Primitives
 import QuorumQueue
 import Topology
 
-/// Scenarios in which one node's trouble must cost the clients of another no more than necessary.
+/// Scenarios that limit how a fault of one node affects the clients of another.
 struct ClientScenarios {
     static let keyInvariant = "small queues keep their keys"
     static let spoolInvariant = "silent nodes hold up no publisher"
     static let commitInvariant = "begun commits complete"
-    /// Room for 400 keys, of which 100 stay in an alarm.
+    /// A memory limit that fits 400 deduplication keys. An alarm evicts all but 100.
     static let followerMemory: UInt64 = 40_000
 
     let script: Script
     private var simulation: Simulation { script.simulation }
 
-    /// The keys of a large queue raise the memory alarm of a node that only follows it, and a small queue.
+    /// The keys of a large queue raise the memory alarm of a follower. A small queue must keep its keys.
     func fillFollowerWithKeys() throws {
         let arguments: FieldTable = ["x-message-deduplication": true, "x-cache-ttl": 3_600_000]
         let names = ["small", "large"]
@@ -34,7 +34,7 @@ struct ClientScenarios {
         try run.end()
     }
 
-    /// A node with many subscribers pauses. Their copies would not fit into the spools, whose writer may die.
+    /// Pauses a node with many subscribers. A copy for each would not fit into the spools, whose writer may die.
     func pauseManySubscribers() throws {
         let run = try TenantScript(script, declaring: [])
         let names = (1...40).map { "subscriber-\($0)" }

@@ -4,18 +4,18 @@ import Primitives
 import QuorumQueue
 import Topology
 
-/// Scenarios in which the broker passes messages on by itself: dead letters, and the copies of delayed messages.
+/// Scenarios in which the broker itself forwards messages: dead letters, and the copies of delayed messages.
 struct DeadLetterScenarios {
     static let recallInvariant = "only chosen letters are recalled"
     static let delayInvariant = "delays"
-    /// Each order leaves a gap in the numbers that its targets get, and these are more than they keep without a floor.
+    /// Each order leaves a gap in the targets' publishing IDs. This is more gaps than a target keeps without a floor.
     private static let orders = 2_200
 
     let script: Script
     private var simulation: Simulation { script.simulation }
 
-    /// Orders go to `audit` and wait for `full`, and mails pass between them. One order is deleted, the forwarder's
-    /// node dies, and then `full` gets room.
+    /// Orders reach `audit` but are blocked by `full`, and are interleaved with mails for a third queue. One order is
+    /// deleted, the forwarder's node dies, and then the limit of `full` is raised.
     func deleteBlockedLetter() throws {
         let source = TenantScript.queue("source", ["x-message-ttl": 0, "x-dead-letter-exchange": "amq.topic"])
         let targets = ["audit": "order", "full": "order", "mails": "mail"].sorted(by: <).flatMap { queue, key in

@@ -41,7 +41,7 @@ struct ElectionScenarios {
         try requireRecovery { simulation.start(NodeID(3)) }
     }
 
-    /// The time that a node needs to spend so many units of work on each of its replicas.
+    /// The time that a node needs for this many units of work on each of its replicas.
     private func work(perGroup units: UInt64) -> Interval {
         simulation.plan.load.workCost * units * UInt64(3 * simulation.plan.load.idleQueues / simulation.size)
     }

@@ -30,7 +30,7 @@ struct MemberScenarios {
         }
     }
 
-    /// The only disk that is left was receiving a snapshot.
+    /// Loses all disks except that of a follower which was receiving a snapshot.
     func loseMajorityDuringTransfer() throws {
         let queue = try ScriptedQueue(script)
         try queue.publish(through: follower)
@@ -63,7 +63,7 @@ struct MemberScenarios {
         script.kill(follower)
     }
 
-    // MARK: Changes of members
+    // MARK: Membership changes
 
     /// All remaining nodes join at once, and the metadata leader is killed while it promotes the first of them.
     func grow() throws {
@@ -80,7 +80,7 @@ struct MemberScenarios {
         try script.settle()
     }
 
-    /// The only disk that is left has newer members in a queue's log than in its metadata.
+    /// Loses all disks except one whose queue log has newer members than its metadata.
     func loseMajorityDuringMove() throws {
         let (metadataLeader, nodes) = try script.roles(in: .topology)
         let queue = try ScriptedQueue(script, members: Array(nodes[...2]))

@@ -27,7 +27,7 @@ struct NetworkScenarios {
         }
     }
 
-    /// Two nodes hear of each other's subscriptions only through the MQTT store's leader, and one of them late.
+    /// Two nodes learn each other's subscriptions only through the MQTT store's leader, and one of them with a delay.
     func separateMQTTGateways() throws {
         try script.wait("MQTT messages flow") { simulation.coverage[.mqttDelivery] > 0 }
         let store = try script.unwrap(simulation.checker.topology.groups.first(where: \.isMQTTStore), "MQTT store")
@@ -61,8 +61,8 @@ struct NetworkScenarios {
         simulation.network.healAll()
     }
 
-    /// Cuts off a clean subscriber's node while the others acknowledge messages. At first the node returns before it
-    /// gives up its clients. The second time, the other nodes also restart and forget what it has missed.
+    /// Partitions a clean subscriber's node while the others acknowledge messages. The first time, the node returns
+    /// before it disconnects its clients. The second time, the other nodes also restart, and forget what it has missed.
     func isolateMQTTSubscriber() throws {
         let workload = try script.unwrap(simulation.mqtt, "MQTT workload")
         for restartsOthers in [false, true] {

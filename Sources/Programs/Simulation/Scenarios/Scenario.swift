@@ -133,7 +133,7 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .uncommittedPromotion: try MemberScenarios(script: script).checkQuorumDuringPromotion()
         case .growth: try MemberScenarios(script: script).grow()
         case .lostZone: try LastingOutages(script: script).loseZone(around: NodeID(1), confirmLimit: .seconds(2))
-        // The first learner and the first free node are both in the wrong zone to replace this one.
+        // The first learner and the first free node are both in the wrong zone to replace node 3.
         case .lostNode: try LastingOutages(script: script).lose(NodeID(3))
         }
     }
@@ -231,12 +231,12 @@ extension FaultPlan {
         case .interruptedTransfer: shard.readAhead = 4 << 10
         case .survivorInTransfer:
             shard.readAhead = 4 << 10
-            // The checker keeps the entries that it needs to rewind only in plans with this fault.
+            // Only with this fault in the plan does the checker keep the entries that it needs to rewind.
             disks.majority = .seconds(1)
         case .survivorAheadOfMetadata:
             nodes = 5
             disks.majority = .seconds(1)
-        // A follower that is offered a snapshot sends its readers away in any case.
+        // Snapshots must be rare, because a follower that is offered one redirects its readers anyway.
         case .stalledReplica: shard = ShardConfiguration()
         case .trimmedStream, .sharedLog: shard.snapshotThreshold = 8 << 10
         case .droppedConnection, .misplacedLeader, .uncommittedPromotion, .unreadableSegment, .mqttCutLink,
@@ -245,7 +245,7 @@ extension FaultPlan {
         }
     }
 
-    /// A steady machine on which the other clients are rarely active.
+    /// Sets constant disk latencies and a very light load, so that waits can be measured.
     private mutating func prepareForTiming(sync: Interval) {
         self.sync = sync
         (latency, jitter) = (.microseconds(100), .microseconds(100))

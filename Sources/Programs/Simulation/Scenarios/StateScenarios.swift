@@ -5,7 +5,7 @@ import Primitives
 import Replication
 import Topology
 
-/// Scenarios in which a node works less than its heartbeats say, or more than its lease says.
+/// Scenarios in which a node cannot serve despite its heartbeats, or can serve although its lease has expired.
 struct StateScenarios {
     let script: Script
     private var simulation: Simulation { script.simulation }
@@ -57,7 +57,7 @@ struct StateScenarios {
         try run.end()
     }
 
-    /// One of a queue's three nodes is down, and another waits for it to confirm its data directory.
+    /// One of a queue's three nodes is down, and another waits for it to verify its data directory.
     func awaitVerification() throws {
         let queue = try ScriptedQueue(script, members: [NodeID(3), NodeID(4), NodeID(5)])
         try queue.publish(5, through: NodeID(1))

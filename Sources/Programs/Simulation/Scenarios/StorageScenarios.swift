@@ -60,7 +60,7 @@ struct StorageScenarios {
         }
     }
 
-    /// Returns the location of the newest entry that holds a message, once a later frame attests it.
+    /// Returns the location of the newest entry with a message, once a later frame has recorded its sync.
     private func newestMessages(of queue: ScriptedQueue, on node: NodeID) throws -> EntryLocation {
         try script.sleep(.milliseconds(300))
         let locations = try script.inspector(of: queue.group, on: node).locations(of: queue.group)

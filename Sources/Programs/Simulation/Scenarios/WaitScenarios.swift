@@ -13,7 +13,7 @@ struct WaitScenarios {
     static let slowRate: UInt64 = 2_000_000
     /// The time for an election and the request itself.
     private static let usualLimit = Interval.milliseconds(50)
-    /// The time from a crash or a freeze until the node's lease has expired, and the others have told each other.
+    /// The time from a crash or a pause until the node's lease has expired, and a majority has acknowledged that.
     private static let fenceLimit = Interval.milliseconds(480)
     /// The failure timeout and a heartbeat interval.
     private static let detectionLimit = Interval.milliseconds(250)
@@ -24,7 +24,7 @@ struct WaitScenarios {
         case stop, kill, pause
     }
 
-    /// Where a request that runs on a node's loop leaves its result.
+    /// Holds the result of a request that runs on a node's event loop.
     private final class Timing {
         var wait: Interval?
     }
@@ -123,7 +123,7 @@ struct WaitScenarios {
                     linked = try others.first { try script.process($0).shard.isLinked(victim) }
                     return linked != nil
                 }
-                // As if it replayed a long log.
+                // The node stalls as if it were replaying a long log.
                 try script.process(victim).stall(for: .milliseconds(800))
                 try timeRequests(
                     through: linked ?? survivor, "while \(victim) starts", limit: Self.usualLimit,
@@ -168,8 +168,8 @@ struct WaitScenarios {
             "every failover took at least \(shortest.nanoseconds / 1_000_000) ms, which is three syncs or more")
     }
 
-    /// A declaration that changes nothing needs no sync. It still sees every deletion that has been answered, and it
-    /// waits until a new binding holds on all nodes.
+    /// A repeated declaration needs no sync. It must still see every acknowledged deletion, and wait until a new
+    /// binding is in effect on all nodes.
     func repeatDeclarations() throws {
         let queue = try ScriptedQueue(script)
         let name = FreshQueues.prefix + "repeated"

@@ -3,7 +3,7 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// Changes a queue's leader while its only consumer is sent messages ahead of its committed acknowledgements.
+/// Changes a queue's leader during speculative delivery (lookahead) to the queue's only consumer.
 struct WorkerScenarios {
     /// Acknowledges each message at once, unless it is busy.
     private final class Worker {
@@ -54,8 +54,8 @@ struct WorkerScenarios {
         }
     }
 
-    /// The node of a single active worker pauses for so long that a standby takes over. Its lease has expired by
-    /// then, so the deposed leader gets no acknowledgement for which it would send ahead.
+    /// Pauses the node of a single active worker until a standby takes over. The node's lease has expired by then, so
+    /// the deposed leader must not deliver speculatively in response to an acknowledgement.
     func replacePausedWorker() throws {
         let queue = try ScriptedQueue(script, arguments: [("x-single-active-consumer", .bool(true))])
         for _ in 0..<4 {

@@ -6,7 +6,7 @@ import QuorumQueue
 import Replication
 import Topology
 
-// The invariants of single messages that involve more than one queue's log.
+// The invariants of job keys, moves and listings that involve more than one queue's log.
 extension Checker {
     private func jobProfile(of queue: QueueRecord) -> JobProfile? {
         queue.name.hasPrefix("q") ? simulation.plan.profile(of: queue.name).jobs : nil

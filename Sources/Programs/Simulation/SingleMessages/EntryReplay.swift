@@ -1,8 +1,8 @@
 import Primitives
 import QuorumQueue
 
-/// Finds out which command of an entry had an effect, by applying the start of the entry to a copy of the machine.
-/// Whether a job may be discarded depends on whether another one was delivered just before.
+/// Finds out which command of an entry had an effect, by applying a prefix of the entry to a copy of the machine. This
+/// matters because a job's deduplication depends on whether another job was delivered just before.
 struct EntryReplay {
     /// The state before the entry.
     let machine: QueueMachine
@@ -10,7 +10,7 @@ struct EntryReplay {
 
     /// The number of messages that the commands up to this offset deliver to consumers.
     func deliveries(through offset: Int) -> Int {
-        // A queue decides about a transaction, and makes room for it, by all of its messages.
+        // A queue accepts or refuses a transaction as a whole, so the prefix must include all of its messages.
         var end = offset
         entry.headers.withUnsafeBytes { headers in
             var reader = CommandReader(headers)

@@ -47,7 +47,7 @@ extension QueueProfile {
     fileprivate static func jobQueue(_ number: Int, isPlain: Bool, _ random: inout SeededRandom) -> QueueProfile {
         var profile = QueueProfile.plain
         if number == 4 {
-            // It refuses many moves.
+            // This short queue refuses many moves.
             profile.arguments["x-max-length"] = .int64(2)
             profile.arguments["x-overflow"] = "reject-publish"
         } else if !isPlain {
@@ -57,7 +57,7 @@ extension QueueProfile {
         // The model cannot tell at which command an unreachable active consumer loses its messages.
         profile.arguments["x-single-active-consumer"] = nil
         if number == 3 {
-            // The checker would not tell the dead letter of a moved message from that of its original.
+            // The checker could not distinguish the dead letter of a moved message from that of its original.
             profile.arguments["x-dead-letter-exchange"] = nil
             profile.arguments["x-overflow"] = .string(random.pick("drop-head", "reject-publish"))
         }

@@ -1,7 +1,7 @@
 import Primitives
 import QuorumQueue
 
-/// What a queue's log says about its job keys and edited messages.
+/// The model's state of a queue's job keys and edited messages.
 struct JobRecords {
     /// The last message that took a key.
     struct Owner {
@@ -10,10 +10,10 @@ struct JobRecords {
         var wasDelivered = false
     }
 
-    /// What the checker has to know of an entry. Messages are given by their numbers.
+    /// An effect of an entry that `QueueChecker` handles. Messages are identified by their numbers.
     enum Event {
         case published(MessageStamp, JobHeader?)
-        /// The message has left its publisher's order.
+        /// The message no longer has to arrive in its publisher's order.
         case displaced(UInt64)
         case reserved(UInt64, destination: GroupID)
         case moved(UInt64)
@@ -25,7 +25,7 @@ struct JobRecords {
     var isUsed = false
     var owners: [JobKey: Owner] = [:]
     var removals = RemovalCounts()
-    /// The messages that were deleted or purged, and not stored since. They have no receipt.
+    /// The messages that were deleted or purged, and not stored again since. The queue has no move receipt for them.
     var erased: Set<UInt64> = []
     var refusedMoves: Set<PublishingID> = []
     /// The events of the current entry.

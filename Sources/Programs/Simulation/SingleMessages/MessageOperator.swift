@@ -6,8 +6,8 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// Browses queues at their leaders, and changes what it has found through any node. In the final phase it only repeats
-/// interrupted moves, unless it abandons them.
+/// Browses queues at their leaders, and edits or moves the listed messages through any node. In the final phase it only
+/// repeats interrupted moves, unless the run abandons them.
 struct MessageOperator {
     unowned let simulation: Simulation
 
@@ -16,13 +16,13 @@ struct MessageOperator {
     /// No queue has two sources, because a message may be in both.
     private static let destinations = ["q1": "q3", "q2": "q4"]
 
-    /// Some runs move as a cluster does that still has nodes of release 0.3.0.
+    /// Whether moves are deduplicated by receipts instead of numbers, as in a cluster with nodes of release 0.3.0.
     private var usesReceipts: Bool {
         [.lapsedReservationLost, .receiptsIgnored].contains(simulation.plant)
             || [1, 3].contains(simulation.options.seed % 8)
     }
 
-    /// The leader then finishes a numbered move. Any other lapses, which takes a minute.
+    /// The leader finishes an abandoned move that has a number. The reservation of any other lapses after a minute.
     private var abandonsMoves: Bool { simulation.plant == .lapsedReservationLost || simulation.options.seed % 4 >= 2 }
 
     func start() {
@@ -123,7 +123,7 @@ struct MessageOperator {
         // The model does not follow the recall of dead letters that are on their way to an exchange.
         let forwardsLetters = simulation.plan.profile(of: queue.name).arguments["x-dead-letter-exchange"] != nil
         guard simulation.hasFaults, listed != .parked || !forwardsLetters else { return }
-        // Held messages have to be skipped, unless they return in time.
+        // The queue must skip unacknowledged messages, unless they are requeued before the edit.
         let status = listed == .unacknowledged ? .ready : listed
         let messages = Array(found.prefix(5))
         switch simulation.random.next(below: 8) {
@@ -145,7 +145,7 @@ struct MessageOperator {
 
     // MARK: Moves
 
-    /// Nil in runs in which a destination may lose what it has confirmed.
+    /// Returns nil in runs in which a destination may lose confirmed messages.
     private func destination(of queue: QueueRecord) -> QueueRecord? {
         guard !simulation.plan.disks.losesEntries, let name = Self.destinations[queue.name] else { return nil }
         return simulation.checker.topology.queue(name, vhost: "/")
@@ -160,7 +160,7 @@ struct MessageOperator {
             return
         }
         guard !simulation.random.oneIn(6) else {
-            // This is all that remains of a move whose node dies after the first step.
+            // Only the first step of the move is sent, as if its node died afterwards.
             let action: MessageEdit.Action =
                 usesReceipts ? .reserve(destination: target.id) : .beginMove(order(from: queue, to: target))
             return request(about: queue) { process, isAwaited in
@@ -193,7 +193,7 @@ struct MessageOperator {
         }
     }
 
-    /// Injects a fault within about the time that a move takes. Only runs that also aim faults at leaders do so.
+    /// Injects a fault within about the time that a move takes.
     private func interrupt(_ node: NodeID) {
         let commit = simulation.plan.sync + (simulation.plan.latency + simulation.plan.jitter) * 3
         simulation.scheduler.after(Interval(nanoseconds: simulation.random.next(below: 4 * commit.nanoseconds))) {

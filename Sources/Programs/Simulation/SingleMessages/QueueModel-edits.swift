@@ -27,7 +27,7 @@ extension QueueModel {
         }
     }
 
-    /// The mask and a move's number are the machine's answer.
+    /// Checks an edit. `mask` (the changed messages) and `number` (of a move) come from the machine's result.
     mutating func perform(edit command: Command, mask: UInt64, number: UInt64) {
         if case .cancelJob(let key) = command {
             let job = waitingJob(key)
@@ -105,7 +105,7 @@ extension QueueModel {
     /// Whether the queue has ever accepted the message.
     func hasStored(_ number: UInt64) -> Bool { fates[number].map { $0 != .refused } ?? false }
 
-    /// Returns whether the queue has answered for a moved message before. The model knows a stored one by its body.
+    /// Returns whether the queue has stored or refused a moved message before. The model identifies it by its body.
     mutating func checkRepeat(
         ofMoved number: UInt64, at position: UInt64, _ options: PublishOptions, _ name: CommandName, isRefused: Bool
     ) -> Bool {

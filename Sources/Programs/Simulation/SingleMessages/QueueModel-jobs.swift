@@ -15,14 +15,14 @@ extension QueueModel {
         guard machine.traffic.removals.keyMatches > known, let replay else {
             return JobStep(header: header, hasMatched: false)
         }
-        // The replay of a part of a transaction may make less room than the whole, so the model decides where it can.
+        // Replaying part of a transaction may drop fewer messages than the whole, so the model decides where it can.
         if run.options.isInTransaction, let isFound = findsKey(of: header) {
             return JobStep(header: header, hasMatched: isFound)
         }
         return JobStep(header: header, hasMatched: replay.removals(through: offset).keyMatches > known)
     }
 
-    /// Nil if the key's message has expired, because it stays only until it reaches the head.
+    /// Returns nil if the key's message has expired, because the queue may or may not have removed it yet.
     private func findsKey(of header: JobHeader) -> Bool? {
         let isChange = header.action == .replace || header.action == .cancel
         guard let waiting = waitingJob(header.key)?.message else { return !isChange && isRemembered(header.key) }
@@ -37,8 +37,8 @@ extension QueueModel {
         return (position, message)
     }
 
-    /// Checks that the machine has acted on a message exactly if it had to. It may miss one that has expired or was
-    /// dropped in this entry, which the model learns only afterwards.
+    /// Checks that the machine has acted on a message if and only if it had to. The machine may miss a message that has
+    /// expired or was dropped in this entry, which the model learns only afterwards.
     ///
     /// - Parameter target: the message that the model would act on.
     mutating func checkChoice(
@@ -81,7 +81,7 @@ extension QueueModel {
             work.jobs.events.append(.displaced(number))
         }
         guard !isRefused else { return true }
-        // A message that is being moved away gives its key to the new one.
+        // The new message takes over the key of a message that is being moved away.
         if let old, old.message.reservation != nil { live[old.position]?.job = nil }
         message.job = key
         let owner = JobRecords.Owner(position: position, rememberedUntil: time + job.header.cacheTTL)
@@ -93,7 +93,7 @@ extension QueueModel {
         work.jobs.owners[key].map { $0.wasDelivered && $0.rememberedUntil > time } ?? false
     }
 
-    /// A memory alarm costs the oldest of the remembered keys.
+    /// Evicts the oldest remembered keys, as a memory alarm does.
     mutating func forgetKeys(keeping kept: Int) {
         let remembered = work.jobs.owners.filter { isRemembered($0.key) }.sorted {
             $0.value.position < $1.value.position

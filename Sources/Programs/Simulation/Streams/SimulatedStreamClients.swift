@@ -13,7 +13,6 @@ protocol SimulatedStreamClient: AnyObject {
     func close()
 }
 
-/// Uses a stream over AMQP 0-9-1.
 final class SimulatedAMQPStreamClient: SimulatedStreamClient {
     private let channel: SimulatedChannel
     private unowned let application: StreamApplication
@@ -69,7 +68,6 @@ final class SimulatedAMQPStreamClient: SimulatedStreamClient {
     }
 }
 
-/// Uses a stream over the stream protocol.
 final class SimulatedStreamProtocolClient: SimulatedStreamClient {
     private let socket: SimulatedSocket
     private unowned let application: StreamApplication

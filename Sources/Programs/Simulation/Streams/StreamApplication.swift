@@ -20,7 +20,7 @@ final class StreamApplication {
     private var random: SeededRandom
     private var connection: (process: SimulatedProcess, client: any SimulatedStreamClient)?
     private var published: [MessageStamp] = []
-    /// Names the messages that have to stay in order. Without deduplication, that holds only within a connection.
+    /// The publisher ID in the stamps. Without deduplication, each connection has its own, and its own order.
     private var line: UInt64
     /// The numbers of the messages without a confirm, ascending.
     private var unconfirmed: [UInt64] = []
@@ -77,7 +77,7 @@ final class StreamApplication {
         simulation.countOperation()
         if random.oneIn(role == .publisher ? 200 : 40) {
             disconnect()
-            // Reading again from the start reaches the files.
+            // Reading again from the start makes the broker read its files instead of its cache.
             if random.oneIn(2) { nextOffset = 0 }
         } else if role == .publisher && unconfirmed.count < 200 {
             publish(with: connection.client)
@@ -134,7 +134,7 @@ final class StreamApplication {
         client.publish(stamps.map(message))
     }
 
-    /// Whether the process belongs to a history that the cluster has left.
+    /// Whether the client's node is the stranded witness of a rollback, whose log the cluster has discarded.
     private var isStranded: Bool { connection?.process.node == simulation.strays.stranded }
 
     func confirmed(_ number: UInt64) {

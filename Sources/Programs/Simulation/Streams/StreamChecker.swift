@@ -6,7 +6,7 @@ import Replication
 import StreamLog
 import Topology
 
-/// The invariants of streams and of the histories of queues.
+/// The invariants of streams, and of the history of acknowledged messages that a queue can keep.
 final class StreamChecker {
     private unowned let simulation: Simulation
     private(set) var models: [GroupID: StreamModel] = [:]
@@ -68,9 +68,9 @@ final class StreamChecker {
         positions[stamp.message] = (group, offset)
     }
 
-    /// The newest chunk that a trim removes must have been beyond a limit.
+    /// Checks that the newest chunk which a trim has removed was beyond a retention limit.
     ///
-    /// - Parameter time: the latest time that the leader can have gone by.
+    /// - Parameter time: the latest time that the leader's clock can have shown.
     private func checkTrim(_ model: StreamModel, of record: QueueRecord, at time: WallTime) {
         let retention = StreamSettings(of: record, in: topology).retention
         guard model.retained.startIndex > 0, !retention.isUnlimited || record.type == .stream else { return }
@@ -90,7 +90,7 @@ final class StreamChecker {
         if positions[stamp.message] == nil { fail("confirm after commit", "message \(stamp.message) is in no stream") }
     }
 
-    /// A consumer has received a message.
+    /// Checks a message that a consumer has received.
     ///
     /// - Parameter expected: the offset after its previous message, or the one that it subscribed at.
     func delivered(_ message: Bytes, at offset: UInt64, expected: UInt64) {

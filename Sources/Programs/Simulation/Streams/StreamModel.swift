@@ -3,7 +3,7 @@ import QuorumQueue
 import StreamLog
 import StreamProtocol
 
-/// What the committed entries of one group have made of its stream or history.
+/// The state of one stream or queue history, computed from the committed entries.
 struct StreamModel {
     struct Chunk {
         let offsets: Range<UInt64>

@@ -3,7 +3,7 @@ import Replication
 import StreamLog
 import Topology
 
-/// Knows which nodes hold which records, and checks that Warren never deletes the last intact copy of one.
+/// Tracks which nodes hold which stream records, and checks that no node deletes the last intact copy of a record.
 final class StreamReplicaChecker {
     private unowned let simulation: Simulation
     private unowned let checker: StreamChecker
@@ -59,7 +59,7 @@ final class StreamReplicaChecker {
         return processes.reduce(needed) { $0.subtracting(records(of: group, model, on: $1.node)) }.isEmpty
     }
 
-    /// A node is about to delete all of its files of a stream.
+    /// Checks a node that is about to delete all of its files of a stream.
     func willRemove(_ group: GroupID, on node: NodeID) {
         // The other copies may have been lost with most of the disks, after the member had left.
         guard simulation.checker.topology.queue(group: group) != nil, !simulation.plan.disks.losesEntries else {
@@ -70,7 +70,7 @@ final class StreamReplicaChecker {
         if !last.isEmpty { simulation.fail("last copy", "\(node) deletes the only copy of \(last) of \(group)") }
     }
 
-    /// A node is about to delete the files before an offset.
+    /// Checks a node that is about to delete a stream's files before an offset.
     func willTrim(_ group: GroupID, before offset: UInt64, on node: NodeID) {
         guard let first = checker.models[group]?.status.firstOffset, offset > first,
             !simulation.plan.disks.losesEntries

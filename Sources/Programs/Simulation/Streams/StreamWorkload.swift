@@ -60,7 +60,7 @@ final class StreamWorkload {
         return lastMessage
     }
 
-    /// Declares what is missing, again and again, because a lost majority may take it away.
+    /// Declares the missing objects. It runs repeatedly, because they may be lost with a majority of the disks.
     private func declare() {
         simulation.scheduler.after(.milliseconds(300)) { [unowned self] in declare() }
         guard let process = random.element(of: simulation.processes) else { return }
@@ -119,7 +119,7 @@ final class StreamWorkload {
             let others = record.members.filter { $0 != node }
             let members = others == record.members ? (others + [node]).sorted() : others
             guard let leader = simulation.pick(members) else { return }
-            // Readers and the scrub find most damage within a second, which is too soon to meet a removal by chance.
+            // Readers and the scrub repair random damage within a second, so it would rarely coincide with a removal.
             if members.count < record.members.count { damage(simulation.damagedNode, in: record.group) }
             simulation.trace.log("\(name) is to have the members \(members)")
             _ = process.propose(.setQueueMembers(record.id, members, preferredLeader: leader))
@@ -144,7 +144,7 @@ final class StreamWorkload {
         simulation.trace.log("\(node) has damage in \(name)")
         let start = Int(random.next(below: UInt64(disk.count(of: file))))
         let range = start..<min(disk.count(of: file), start + 1 + Int(random.next(below: 1_024)))
-        // The bytes of a file that the log or another stream also uses are left to `DiskDamage` and its limits.
+        // A file with hard links is only unlinked: damage to shared bytes has to obey the limits of `DiskDamage`.
         guard (try? disk.linkCount(of: name)) == 1 else { return disk.lose(name) }
         switch random.next(below: 4) {
         case 0: disk.lose(name)

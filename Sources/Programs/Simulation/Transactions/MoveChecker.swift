@@ -38,7 +38,7 @@ final class MoveChecker {
         return stamp
     }
 
-    /// After a successful commit, every message and every acknowledgement of the transaction has taken effect.
+    /// Checks that every publish and every acknowledgement of a committed transaction has taken effect.
     func ended(_ move: Move, _ outcome: TransactionOutcome) {
         move.outcome = outcome
         simulation.trace.log("the move of \(move.jobs) to \(move.results) is \(outcome)")
@@ -53,7 +53,7 @@ final class MoveChecker {
         for result in move.results { checker.confirmed(result) }
     }
 
-    /// A commit that has stored its results settles its jobs without its client, unless there is a fault.
+    /// Checks that an abandoned commit which has stored its results also settles its jobs, unless there is a fault.
     func abandoned(_ move: Move, on process: SimulatedProcess) {
         let since = Instant(nanoseconds: simulation.now.nanoseconds - min(simulation.now.nanoseconds, 1_000_000_000))
         simulation.scheduler.after(.seconds(1)) { [unowned self, weak process] in
@@ -68,7 +68,7 @@ final class MoveChecker {
         }
     }
 
-    /// Whatever the movers were told, a job is gone only if all results of one of its transactions are stored.
+    /// Checks that a job is settled only if all results of one of its transactions are stored.
     func account() {
         let complete = moves.filter { $0.isCommitRequested && $0.outcome != .rolledBack }
             .filter { $0.results.allSatisfy(isStored) }

@@ -8,7 +8,7 @@ protocol MoverConnection: AnyObject {
     var onEvent: (MoverEvent) -> Void { get set }
     /// Whether the broker has detached a link. The open transaction can still be ended.
     var isImpaired: Bool { get }
-    /// Whether the accepted jobs are still the client's after a rollback.
+    /// Whether the client still holds the accepted jobs after a rollback.
     var keepsJobsAfterRollback: Bool { get }
 
     /// Asks for this many more jobs, where the protocol needs that.

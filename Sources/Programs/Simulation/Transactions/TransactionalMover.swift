@@ -37,7 +37,7 @@ final class TransactionalMover {
     var isOpen: Bool { !hasLeft }
     var isInTransaction: Bool { !hasLeft && move != nil }
 
-    /// Starts a transaction if there is work, or leaves if the connection is of no more use.
+    /// Starts a transaction if there are jobs, or leaves if the connection has failed.
     func turn() {
         guard !hasLeft, move == nil else { return }
         guard connection.socket.isConnected, !connection.isImpaired else { return leave() }
@@ -120,7 +120,7 @@ final class TransactionalMover {
         workload.checker.abandoned(move, on: process)
     }
 
-    /// In reverse order, a cumulative acknowledgement covers those that follow it.
+    /// Sometimes accepts in reverse order, so that the first cumulative acknowledgement covers the later ones.
     private func accept(_ move: MoveChecker.Move) {
         let deliveries = jobs.prefix(move.jobs.count).map(\.delivery)
         for delivery in random.oneIn(2) ? deliveries : deliveries.reversed() { connection.accept(delivery) }

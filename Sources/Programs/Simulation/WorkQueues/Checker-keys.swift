@@ -11,7 +11,7 @@ extension MessageStamp {
     }
 }
 
-/// Checks that groups and keys correspond, without knowing the hash function.
+/// Checks that message groups correspond to header values, without knowing the hash function.
 struct KeyRecords {
     /// The keys that all messages of a group have in common.
     private var common: [UInt32: Set<String>] = [:]

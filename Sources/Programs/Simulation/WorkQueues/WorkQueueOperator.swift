@@ -5,8 +5,8 @@ import Primitives
 import QuorumQueue
 import Topology
 
-/// Pauses work queues, changes their policies, and deals with parked messages, through any node. In the final phase it
-/// removes only the obstacles that do not end by themselves.
+/// Pauses work queues, changes their policies, and requeues or deletes parked messages, through any node. In the final
+/// phase it only ends long pauses and frees the groups that a parked message blocks.
 struct WorkQueueOperator {
     unowned let simulation: Simulation
 
@@ -72,7 +72,7 @@ struct WorkQueueOperator {
         }
     }
 
-    /// Takes a message as an HTTP request does. The end of the request returns it.
+    /// Takes a message as an HTTP request does. The message is requeued when the request ends.
     private func take(from name: String, _ process: SimulatedProcess) {
         let endpoints = ConnectionEndpoints(
             peerHost: "127.0.0.1", peerPort: 40_000, host: "127.0.0.1", port: 15_672, isLoopback: true)

@@ -75,7 +75,7 @@ final class BindingRounds {
         }
     }
 
-    /// In some rounds, cuts a node off for less or more than the rest of its lease, and returns it.
+    /// In some rounds, partitions a node for less or more than the rest of its metadata lease, and returns the node.
     private func isolateNode(otherThan binder: NodeID) -> NodeID? {
         let isPlanted = simulation.plant == .boundBeforeFence || simulation.plant == .staleRouteConfirmed
         guard isPlanted || simulation.plant == nil && simulation.size == 5 && round % 8 == 3,
@@ -90,7 +90,7 @@ final class BindingRounds {
         return node
     }
 
-    /// Whether an answer that comes now is promised to hold on all nodes. It is not if a node was unreachable or late.
+    /// Whether a reply that arrives now must hold on all nodes. It need not if a node was unreachable or slow.
     private func holdsEverywhere(asked: Instant) -> Bool {
         simulation.now - asked < BindingRounds.answerTimeout && simulation.isUndisturbed
             && simulation.nodes.allSatisfy { a in
@@ -119,7 +119,7 @@ final class BindingRounds {
         client.publish(OutgoingMessage(stamp, exchange: BindingRounds.exchange, routingKey: key))
     }
 
-    /// Compares a confirmed message with the committed log of the second queue, where it has the next number.
+    /// Checks a confirmed message against the second queue's log. That queue's copy has the next message number.
     private func check(_ stamp: MessageStamp, in queue: GroupID, expecting isBound: Bool, through node: NodeID) {
         simulation.coverage.add(.publishAfterAnswer)
         let isStored = simulation.checker.models[queue]?.fates[stamp.message + 1] != nil

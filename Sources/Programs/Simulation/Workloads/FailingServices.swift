@@ -4,11 +4,11 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// Three applications in trouble, whose queues nobody else uses until the final phase.
+/// Three failing applications. No other client uses their queues until the final phase.
 ///
 /// - Two services share a delay queue, and the queue of one is full. The other must still get its dead letters.
 /// - An ordered consumer refuses an event until the queue backs off.
-/// - A worker runs all its tasks at once, and dies of one that is not the oldest.
+/// - A worker runs all its tasks at once, and crashes on a task that is not the oldest.
 ///
 /// `QueueModel` has the invariants for the last two.
 enum FailingServices {
@@ -18,7 +18,7 @@ enum FailingServices {
     private static let healthy = prefix + "healthy"
     private static let events = prefix + "events"
     private static let tasks = prefix + "tasks"
-    /// The messages of a turn, which exceed the window of dead letters. The last one is the healthy or the poison one.
+    /// The size of a batch, which exceeds the dead-letter window. Its last message is the healthy or the poison one.
     private static let burst = UInt64(RetryCycle.deadLetterWindow) + 2
 
     private static let arguments: KeyValuePairs<String, FieldTable> = [

@@ -4,8 +4,8 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// Queues that are declared and bound through one node, published to through any other at once, and deleted, some of
-/// them only if they are empty.
+/// Declares and binds queues through one node, immediately publishes to them through any node, and deletes them. Some
+/// deletions use `if-empty`.
 final class FreshQueues {
     static let prefix = "fresh-"
     private static let limit = 4

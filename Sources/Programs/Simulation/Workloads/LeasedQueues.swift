@@ -2,7 +2,7 @@ import AMQP
 import Primitives
 import Topology
 
-/// Auto-delete queues and queues with `x-expires`, whose consumers come and go on all nodes.
+/// Auto-delete queues and queues with `x-expires`, whose consumers subscribe and cancel on all nodes.
 final class LeasedQueues {
     private static let prefix = "leased-"
     private static let count: UInt64 = 3

@@ -11,7 +11,7 @@ final class MetadataRounds {
         var hasHost = false
         var hasQueue = false
         var isBound = false
-        /// The queue's greatest length, by policy.
+        /// The queue's `max-length`, as set by a policy.
         var limit: Int64?
     }
 
@@ -36,7 +36,7 @@ final class MetadataRounds {
 
     private var host: String { "round-\(number)" }
 
-    /// Asks for the next change, unless the last one is still awaited.
+    /// Requests the next change, unless the last one is still pending.
     func turn() {
         if let change {
             let isAlive = simulation.process(change.request.node)?.shard.incarnation == change.request.incarnation
@@ -102,7 +102,7 @@ final class MetadataRounds {
         Binding(vhost: host, source: "amq.direct", destination: .queue("kept"), routingKey: "key")
     }
 
-    /// A request was applied for the first time anywhere.
+    /// Handles the first application of a request on any node.
     func applied(_ applied: TopologyApplied) {
         guard let change, change.request == applied.request else { return }
         self.change = nil

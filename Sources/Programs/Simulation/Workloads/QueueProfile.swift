@@ -2,21 +2,19 @@ import AMQP
 import Primitives
 import QuorumQueue
 
-/// What a queue is declared with, and what its publishers ask of it: drawn for each queue of a seed.
+/// The arguments of a queue, and the behaviour of its clients. Each queue of a run draws its own.
 struct QueueProfile {
     var arguments: FieldTable
     var publishers = PublisherProfile()
-    /// Whether the queue's consumers are exclusive.
     var isExclusive = false
     var grouping = Grouping.never
     var jobs: JobProfile?
 
-    /// No delivery limit, so every message must be consumed eventually, however many consumers die with it.
+    /// A queue without a delivery limit. Every message must be consumed eventually, however many consumers fail.
     static let plain = QueueProfile(arguments: ["x-delivery-limit": .int64(-1)])
-    /// The exchange and the queue that dead letters go to.
+    /// The name of the dead-letter exchange and of its queue.
     static let letters = "letters"
 
-    /// The queues that dead letters are published to.
     static let letterTargets = [letters] + RetryCycle.letterTargets.values.sorted() + FailingServices.letterTargets
 
     static func takesLetters(_ queue: String?) -> Bool { letterTargets.contains { $0 == queue } }
@@ -63,7 +61,7 @@ struct QueueProfile {
         arguments = FieldTable(fields.map { FieldTable.Field($0.0, $0.1) })
         publishers = PublisherProfile(&random)
         isExclusive = arguments["x-single-active-consumer"] == nil && random.oneIn(6)
-        // A message that is refused twice is a dead letter twice.
+        // A resent message that is refused again would be dead-lettered twice.
         if arguments["x-overflow"] == .string("reject-publish-dlx") { publishers.hasNumbers = false }
     }
 }

@@ -30,7 +30,6 @@ final class QueueWorkload: CustomStringConvertible {
     }
 
     var isOpen: Bool { client.isOpen }
-    /// Whether every request and every publish was answered.
     var isSettled: Bool { client.pendingRequest == nil && client.unconfirmed.isEmpty }
     var isIdle: Bool { deliveries.isEmpty }
     var description: String {
@@ -68,7 +67,7 @@ final class QueueWorkload: CustomStringConvertible {
         }
     }
 
-    /// Limited queues are slower than their publishers, and the model's cost grows with the backlog.
+    /// Limits the backlog of work queues, which are slower than their publishers. The model's cost grows with it.
     private func hasRoom(_ name: String) -> Bool {
         guard simulation.options.hasWorkQueues, let queue = simulation.checker.topology.queue(name, vhost: "/") else {
             return true
@@ -171,8 +170,7 @@ final class QueueWorkload: CustomStringConvertible {
             queue.group, by: pool.process, consumer, isRedelivered: delivery.isRedelivered, delivery.body)
         guard !consumer.isAutoAck else { return }
         deliveries.append((delivery.tag, consumer, message))
-        // A single active consumer whose node was unreachable has lost what it still holds here, and may get as much
-        // again.
+        // A single active consumer is exempt: after its node was unreachable, it may hold revoked deliveries too.
         let held = deliveries.count { $0.consumer === consumer }
         if !consumer.tag.isEmpty && !isServedAlone && held > consumer.prefetch {
             simulation.fail(
@@ -213,7 +211,7 @@ final class QueueWorkload: CustomStringConvertible {
     }
 }
 
-/// A client's consumer; one without a tag stands for a `basic.get`.
+/// A client's consumer. A consumer without a tag represents a `basic.get`.
 final class SimulatedConsumer {
     let tag: String
     /// The tag in the queue's log, if the protocol's adapter derives another one.
@@ -233,7 +231,7 @@ final class SimulatedConsumer {
     }
 }
 
-/// A publisher's messages of one priority or one group key, which come in order.
+/// Identifies a publisher's messages of one priority or one group key, which must be delivered in order.
 struct PublisherLine: Hashable {
     var publisher: UInt64
     var priority: UInt8?

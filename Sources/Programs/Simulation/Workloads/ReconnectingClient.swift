@@ -18,9 +18,8 @@ final class ReconnectingClient {
     /// The number of messages to send again on the next connection.
     private var resendCount = 0
 
-    /// The clients of a run. Only every fourth seed has any, and they have a generator of their own, so that the other
-    /// seeds are not affected by them. Two of the three speak STOMP. With a planted bug, they run in every seed if the
-    /// bug needs a STOMP client, and otherwise in none.
+    /// Creates the clients of every fourth seed, with a separate generator. Two of the three speak STOMP. With a
+    /// planted bug, every seed has them if the bug needs a STOMP client, and otherwise none does.
     static func clients(of simulation: Simulation) -> [ReconnectingClient] {
         let seed = simulation.options.seed
         let plan = simulation.plan
@@ -44,7 +43,7 @@ final class ReconnectingClient {
         random = SeededRandom(seed: seed)
     }
 
-    /// What the final phase still has to wait for. The current connection's `ClientPool` reports its open requests.
+    /// Describes a missing reconnection. The current connection's `ClientPool` reports its pending requests.
     var unfinishedWork: String? {
         hasLostNode ? "a client of \(queue) has not reconnected, and has \(resendCount) messages to send again" : nil
     }

@@ -11,8 +11,7 @@ enum RetryCycle {
     private static let work = "work"
     private static let retry = "retry"
     private static let limit: Int64 = 3
-    /// The messages that the worker takes in a turn before it rejects them, which is more than both queues and
-    /// their letters under way hold.
+    /// The number of messages that the worker rejects at once. It exceeds both limits plus the dead letters in flight.
     private static let burst = 32
     /// The most dead letters that a queue has in flight in seeds with a cycle. They do not count towards its length
     /// limit, so the default would hide a deadlock.
@@ -23,7 +22,7 @@ enum RetryCycle {
 
     static func contains(_ queue: String) -> Bool { queue == work || queue == retry }
 
-    /// Declares the queues, or lets the worker fail at some messages, through any node.
+    /// Declares the queues, or lets the worker reject a batch of messages, through any node.
     static func turn(_ simulation: Simulation) {
         guard let process = simulation.process(simulation.anyNode), simulation.random.oneIn(12) else { return }
         process.loop(after: .zero) { [unowned simulation, unowned process] in
@@ -49,7 +48,7 @@ enum RetryCycle {
         channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments))) { _ in }
     }
 
-    /// Publishes and gets messages in turn, to stay within the length limit, and then rejects them all.
+    /// Alternates publishes and gets, to stay within the length limit, and then rejects all the messages.
     private static func fail(at queue: QueueRecord, _ channel: SimulatedChannel, _ checker: Checker) {
         let publisher = checker.newPublisher(of: queue.group)
         for _ in 0..<burst {

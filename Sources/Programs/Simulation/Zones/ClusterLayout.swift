@@ -5,7 +5,7 @@ import Replication
 struct ClusterLayout {
     /// The final number of nodes.
     var nodes = 3
-    /// How many of them join the running cluster.
+    /// The number of nodes that join after the cluster has started.
     var joiners = 0
     /// The number of zones; 0 if the nodes have none.
     var zones = 0
@@ -18,10 +18,8 @@ struct ClusterLayout {
 
     /// Whether the simulator polls less often, because each round visits all nodes or all pairs of them.
     var isLarge: Bool { nodes > 9 }
-    /// The factor by which polling intervals are stretched.
     var pollingFactor: UInt64 { isLarge ? 5 : 1 }
 
-    /// The nodes are assigned to the zones in turn.
     func zone(of node: NodeID) -> String? { zones == 0 ? nil : "zone-\((Int(node.rawValue) - 1) % zones + 1)" }
 
     /// The number of zones that the nodes are in.
@@ -37,7 +35,7 @@ struct ClusterLayout {
 }
 
 extension FaultPlan {
-    /// Adapts the plan to `--nodes` and `--zones`, with a generator of its own that leaves the other draws alone.
+    /// Adapts the plan to `--nodes` and `--zones`. A separate generator leaves the seed's other draws unchanged.
     mutating func drawLayout(_ options: SimulationOptions) {
         var random = SeededRandom(seed: options.seed ^ 0x20E5_5EED)
         func between(_ low: UInt64, _ high: UInt64) -> Interval { .milliseconds(low + random.next(below: high - low)) }
@@ -53,7 +51,7 @@ extension FaultPlan {
         guard options.leaderKills == 0 else { return }
         if layout.zones > 1 && !random.oneIn(3) { layout.zoneOutage = between(2_000, 8_000) }
         if random.oneIn(2) { layout.longAbsence = between(1_000, 6_000) }
-        // The admission of a node, or a change of a queue's members, may be lost with most of the disks.
+        // The admission of a node, or a change of a queue's members, could be lost with a majority of the disks.
         guard !disks.losesEntries else { return }
         if size > 3 && random.oneIn(3) { layout.joiners = 1 + Int(random.next(below: UInt64(size - 3))) }
         if random.oneIn(2) {
@@ -85,7 +83,7 @@ extension FaultPlan {
         shard.healing.concurrency = 2
     }
 
-    /// Every change of the metadata is work for all nodes.
+    /// Every metadata change costs time on all nodes, which would make a large cluster slow to simulate.
     private mutating func slowDownMetadataChanges() {
         rounds = rounds.map { $0 * 4 }
         freshQueues = freshQueues.map { $0 * 4 }

@@ -1,7 +1,7 @@
 import Primitives
 import Topology
 
-/// Checks each change of a queue's members that no simulated operator has asked for.
+/// Checks the changes of a queue's members that self-healing makes, as opposed to an operator.
 struct HealingCheck {
     static let tolerance = "healing keeps fault tolerance"
 

@@ -2,7 +2,7 @@ import Primitives
 import Replication
 import Topology
 
-/// Keeps a zone or a node away from an otherwise healthy cluster, and checks what the other nodes do meanwhile.
+/// Keeps a zone or a node down or partitioned in an otherwise healthy cluster, and checks the other nodes meanwhile.
 struct LastingOutages {
     let script: Script
     private var simulation: Simulation { script.simulation }
@@ -10,14 +10,14 @@ struct LastingOutages {
     private var layout: ClusterLayout { simulation.plan.layout }
     private var topology: Topology { simulation.checker.topology }
 
-    /// Runs one outage in the final phase of every second run that chooses its layout.
+    /// Runs one outage in the final phase of half of the runs with `--nodes` or `--zones`.
     func endureAny() throws {
         guard simulation.failure == nil, simulation.options.choosesLayout, simulation.random.oneIn(2),
             simulation.lostNode == nil,
             simulation.strays.isSettled, simulation.canSpare([]), let voter = simulation.pick(cluster.metadataVoters)
         else { return }
         try awaitWholeCluster()
-        // The nodes that stay must have intact logs.
+        // The remaining nodes must have intact logs.
         let node = simulation.isSuspect(simulation.damagedNode) ? simulation.damagedNode : voter
         if layout.zones >= 3 && simulation.random.oneIn(2) {
             // Many seeds have slow disks and tiny windows.
@@ -77,7 +77,7 @@ struct LastingOutages {
 
     // MARK: A node
 
-    /// Keeps a node down until it has lost its vote and its replicas. If it has, its disk may be gone for good.
+    /// Keeps a node down until its vote and its replicas have moved. The node may then return with an empty disk.
     func lose(_ node: NodeID) throws {
         let limits = simulation.plan.shard
         let replacesVoter = cluster.hasLearners(.topology) && cluster.metadataVoters.contains(node)
@@ -111,7 +111,7 @@ struct LastingOutages {
         try end()
     }
 
-    /// Whether the queue keeps its majority, and some node can take the replica without crowding a zone more.
+    /// Whether the queue keeps its majority, and some node can take the replica without a worse spread over zones.
     private func canHeal(_ queue: QueueRecord, without node: NodeID) -> Bool {
         guard !queue.isTransient, queue.members.count >= 3, queue.members.contains(node) else { return false }
         let kept = queue.members.filter { $0 != node }

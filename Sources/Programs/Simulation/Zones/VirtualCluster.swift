@@ -11,7 +11,7 @@ final class VirtualCluster {
     var healing = HealingCheck()
     var status = StatusCheck()
     var operatorChecks = OperatorChecks()
-    /// The node whose disk is too full, as an operator's runs have it now and then.
+    /// The node on which `RunbookOperator` currently keeps a disk alarm raised.
     var alarmed: NodeID?
     /// The configuration with which the simulator has most recently removed a healthy member from each group.
     var memberRemovals: [GroupID: GroupConfiguration] = [:]
@@ -24,7 +24,6 @@ final class VirtualCluster {
         nodes = (1...UInt16(layout.nodes - layout.joiners)).map { NodeID($0) }
     }
 
-    /// The nodes in the same zone as `node`, including itself.
     func zone(around node: NodeID) -> [NodeID] { nodes.filter { layout.zone(of: $0) == layout.zone(of: node) } }
 
     /// The voters of the metadata and the members of the first queue.
@@ -42,7 +41,7 @@ final class VirtualCluster {
 
     // MARK: Growth
 
-    /// Whether every node is a founder or has been admitted, so that an operator could put replicas on it.
+    /// Whether every node is an initial member or has been admitted, so that an operator could place replicas on it.
     var hasAdmittedAll: Bool { !layout.isChosen || simulation.checker.topology.members.count == nodes.count }
 
     /// Starts more nodes on empty disks, and adds them to the configuration of the others.
@@ -66,7 +65,7 @@ final class VirtualCluster {
     /// Whether some members of the group are meant to stay learners.
     func hasLearners(_ group: GroupID) -> Bool { group == .topology && voterCount(of: group) < nodes.count }
 
-    /// The nodes that are meant to vote. Where the cluster chooses them, they are those that it has committed.
+    /// The nodes that should vote. For a group with learners, they are the voters of the committed configuration.
     func voters(of group: GroupID) -> [NodeID] {
         guard hasLearners(group) else { return simulation.members(of: group) }
         return committedMembers.filter { $0.role == .voter }.map(\.node)
@@ -78,7 +77,7 @@ final class VirtualCluster {
         simulation.checker.configurations[.topology]?.last?.descriptor.members ?? []
     }
 
-    /// Describes what is wrong with the chosen voters, or a running node that does not follow them.
+    /// Describes a poor choice of metadata voters, or a running node that has another configuration.
     var flawOfVoters: String? {
         let members = committedMembers
         let voters = metadataVoters
