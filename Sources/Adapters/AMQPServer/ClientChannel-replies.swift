@@ -69,6 +69,6 @@ extension ClientChannel {
                 self.send(.queueDeclareOk(QueueDeclareOk(queue: name, messageCount: 0, consumerCount: 1)))
             }
         }
-        if name == ReplyAddress.queue { answer(true) } else { gateway.findRequester(name, answer) }
+        if name == ReplyAddress.queue { answer(true) } else { gateway.replies.findRequester(name, answer) }
     }
 }

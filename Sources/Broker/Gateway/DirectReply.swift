@@ -92,19 +92,29 @@ package enum DirectReplyMessage: Sendable {
     }
 }
 
-/// A pending request that asks another event loop whether a requester exists.
-struct RequesterQuery {
-    var node: NodeID
-    var answer: (Bool) -> Void
-}
+/// Delivers direct replies to their requesters, which may be on another event loop or node.
+package final class DirectReplies {
+    /// Asks another event loop whether a requester exists.
+    private struct Query {
+        var node: NodeID
+        var answer: (Bool) -> Void
+    }
 
-extension GatewayLoop {
+    private unowned let gateway: GatewayLoop
+    /// By request number.
+    private var queries: [UInt64: Query] = [:]
+
+    init(_ gateway: GatewayLoop) { self.gateway = gateway }
+
+    private var node: any BrokerNode { gateway.node }
+
     /// Sends a reply envelope to the requester's channel. It is dropped silently if the channel no longer exists.
-    func deliverReply(_ message: Bytes, to address: ReplyAddress) {
-        if address.gateway == id {
-            channels[address.channel]?.receiveReply(message)
+    func deliver(_ message: Bytes, to address: ReplyAddress) {
+        if address.gateway == gateway.id {
+            gateway.channels[address.channel]?.receiveReply(message)
         } else {
-            messaging.post(.directReply(.deliver(channel: address.channel, message: message)), to: address.gateway)
+            gateway.messaging.post(
+                .directReply(.deliver(channel: address.channel, message: message)), to: address.gateway)
         }
     }
 
@@ -113,14 +123,15 @@ extension GatewayLoop {
         guard let address = ReplyAddress(name: name), isMember(address.node), node.isUp(address.node) else {
             return answer(false)
         }
-        guard address.gateway != id else { return answer(hasRequester(address.channel, name)) }
-        let request = nextSerial()
-        messaging.requesterQueries[request] = RequesterQuery(node: address.node, answer: answer)
-        messaging.post(.directReply(.find(request: request, channel: address.channel, name: name)), to: address.gateway)
+        guard address.gateway != gateway.id else { return answer(hasRequester(address.channel, name)) }
+        let request = gateway.nextSerial()
+        queries[request] = Query(node: address.node, answer: answer)
+        gateway.messaging.post(
+            .directReply(.find(request: request, channel: address.channel, name: name)), to: address.gateway)
     }
 
     private func hasRequester(_ channel: UInt64, _ name: String) -> Bool {
-        channels[channel]?.replyNames.contains(name) ?? false
+        gateway.channels[channel]?.replyNames.contains(name) ?? false
     }
 
     /// Whether a node is a cluster member. Reply addresses come from clients, so they can name any node.
@@ -128,21 +139,21 @@ extension GatewayLoop {
 
     func receive(_ message: DirectReplyMessage, from sender: NodeID) {
         switch message {
-        case .deliver(let channel, let message): channels[channel]?.receiveReply(message)
+        case .deliver(let channel, let message): gateway.channels[channel]?.receiveReply(message)
         case .find(let request, let channel, let name):
-            messaging.post(
+            gateway.messaging.post(
                 .directReply(.found(request: request, hasRequester(channel, name))),
                 to: GatewayID(of: request, on: sender))
         case .found(let request, let isThere):
-            guard messaging.requesterQueries[request]?.node == sender else { return }
-            messaging.requesterQueries.removeValue(forKey: request)?.answer(isThere)
+            guard queries[request]?.node == sender else { return }
+            queries.removeValue(forKey: request)?.answer(isThere)
         }
     }
 
     /// Answers the pending queries to a node with false, after the peer link to it was lost.
-    func forgetRequesterQueries(at lost: NodeID) {
-        for (request, query) in messaging.requesterQueries.sorted(by: { $0.key < $1.key }) where query.node == lost {
-            messaging.requesterQueries[request] = nil
+    func peerLinkReset(_ lost: NodeID) {
+        for (request, query) in queries.sorted(by: { $0.key < $1.key }) where query.node == lost {
+            queries[request] = nil
             query.answer(false)
         }
     }

@@ -19,14 +19,10 @@ struct Flushing {
     var turn = TurnBudget()
     /// The bytes of large bodies that may still be copied to sockets before the next flush ends.
     var sliceAllowance = Flushing.sliceLimit
-    /// Publishers that wait for their turn or for memory, in order.
-    var pausedPublishers: [Publisher] = []
-    var isResumptionScheduled = false
     /// When cached routes will be dropped, because answers of a login backend expire.
     var routeRefreshes: Set<Instant> = []
     fileprivate var hasAskedForFlush = false
     var spareRouteBuffer: RouteBuffer?
-    var spareEvents: [QueueClientEvent] = []
     fileprivate var spareMessages: [(NodeID, ClientMessage)] = []
 
     fileprivate mutating func holdUp(_ handle: QueueHandle) {
@@ -82,7 +78,7 @@ extension GatewayLoop {
             handle.unblockPublishers()
             handle.closes?.review()
         }
-        endTurn()
+        pausedPublishers.endTurn()
         admitBodies()
         swap(&messages, &flushing.spareMessages)
         if !connections.isEmpty { connections.removeAll(keepingCapacity: true) }

@@ -43,7 +43,12 @@ package final class GatewayLoop {
     var schedule: ConnectionSchedule
     /// The open channels, by serial number.
     var channels: [UInt64: GatewayChannel] = [:]
-    var queues: [GroupID: QueueHandle] = [:]
+    package private(set) lazy var queues = QueueHandles(self)
+    package private(set) lazy var declarer = QueueDeclarer(self)
+    package var deleter: QueueDeleter { QueueDeleter(gateway: self) }
+    package private(set) lazy var replies = DirectReplies(self)
+    private(set) lazy var limiter = UsageLimiter(self)
+    private(set) lazy var pausedPublishers = PausedPublishers(self)
     private(set) lazy var deadLetters = DeadLetterPublisher(self)
     private(set) lazy var notices = NoticePublisher(self)
     private(set) lazy var streams = StreamRequests(self)
@@ -96,15 +101,18 @@ package final class GatewayLoop {
     package func receive(_ event: GatewayEvent) {
         switch event {
         case .tick(let now): tick(now: now)
-        case .leaderChanged(let group, let leader, let term): leaderChanged(group, node: leader, term: term)
+        case .leaderChanged(let group, let leader, let term): queues.leaderChanged(group, node: leader, term: term)
         case .leaderMessage(.stream(let answer), _, let sender, _): streams.receive(answer, from: sender)
-        case .leaderMessage(let message, let group, let sender, _): received(message, group: group, from: sender)
+        case .leaderMessage(let message, let group, let sender, _): queues.receive(message, group: group, from: sender)
         case .topologyApplied(let applied):
             for one in applied where !one.changes.isEmpty { topologyChanged(one.changes) }
         case .gatewayMessage(let payload, let sender, _): messaging.receive(payload, from: sender)
         case .deadLettersWait(let group): deadLetters.serve(group)
         case .moveOverdue(let move, let source): deadLetters.moves.finish(move, from: source, on: self)
-        case .nodeUp(let node): nodeUp(node)
+        case .nodeUp(let peer):
+            messaging.silentSince[peer] = nil
+            queues.nodeUp(peer)
+            if isMainLoop && peer != node.nodeID { alarms.reportResources(to: peer) }
         case .nodeDown(let node):
             if messaging.silentSince[node] == nil { messaging.silentSince[node] = now }
             peerLinkReset(node)
@@ -119,48 +127,11 @@ package final class GatewayLoop {
         }
     }
 
-    private func leaderChanged(_ group: GroupID, node: NodeID?, term: Term) {
-        guard let handle = queues[group] else { return }
-        handle.client.leaderChanged(to: node, term: term)
-        if term == .zero { redirect(handle, to: node) }
-        handle.markDirty()
-    }
-
-    private func received(_ message: LeaderMessage, group: GroupID, from node: NodeID) {
-        guard let handle = queues[group] else { return }
-        var events: [QueueClientEvent] = []
-        swap(&events, &flushing.spareEvents)
-        handle.client.receive(message, from: node, into: &events)
-        for event in events { handle.handle(event) }
-        events.removeAll(keepingCapacity: true)
-        swap(&events, &flushing.spareEvents)
-        handle.unblockPublishers()
-        handle.markDirty()
-    }
-
-    private func nodeUp(_ node: NodeID) {
-        messaging.silentSince[node] = nil
-        for handle in handles {
-            handle.client.nodeUp(node)
-            handle.reviewOwner()
-            redirectIfLeaderIsDown(handle)
-            handle.markDirty()
-        }
-        if isMainLoop && node != self.node.nodeID { alarms.reportResources(to: node) }
-    }
-
-    /// The queue handles, sorted so that iteration is deterministic.
-    private var handles: [QueueHandle] { queues.values.sorted { $0.group < $1.group } }
-
     private func peerLinkReset(_ node: NodeID) {
-        for handle in handles {
-            handle.client.peerLinkReset(node)
-            redirectIfLeaderIsDown(handle)
-            handle.markDirty()
-        }
+        queues.peerLinkReset(node)
         streams.peerLinkReset(node)
         messaging.discardMessages(for: node)
-        forgetRequesterQueries(at: node)
+        replies.peerLinkReset(node)
         messaging.requests.fail(sentTo: node)
         if isMainLoop { usage.learn(nil, of: node) }
         alarms.forgetResources(of: node)
@@ -178,7 +149,7 @@ package final class GatewayLoop {
         guard now - lastSweep >= Interval.milliseconds(100) else { return }
         let isHalfSecond = now.nanoseconds / 500_000_000 != lastSweep.nanoseconds / 500_000_000
         lastSweep = now
-        if isMainLoop { reportUsage() }
+        if isMainLoop { limiter.reportUsage() }
         messaging.requests.fail()
         lease.tick()
         takeSample()
@@ -186,28 +157,7 @@ package final class GatewayLoop {
         clientBudget.recount()
         // A congested peer link that is reset never reports that it has drained.
         resumeReading()
-        var idle: [QueueHandle] = []
-        let due = queues.values.filter {
-            $0.hasCountRequests || $0.client.needsTick || $0.client.isIdle || !$0.waiters.isEmpty
-                || $0.ownerWatch?.spool != nil || $0.client.awaitsLeader != ($0.leaderlessSince != nil)
-        }
-        for handle in due.sorted(by: { $0.group < $1.group }) {
-            handle.leaderlessSince = handle.client.awaitsLeader ? handle.leaderlessSince ?? now : nil
-            if handle.hasCountRequests { handle.expireCounts(now: now) }
-            handle.checkWaiters(now: now)
-            handle.reviewOwner()
-            if handle.client.needsTick {
-                handle.client.tick(now: now) { [group = handle.group] in nextMember(of: group, after: $0) }
-                if handle.client.leader == nil { node.expediteElection(of: handle.group) }
-                redirectIfLeaderIsDown(handle)
-                handle.markDirty()
-            } else if handle.client.isIdle {
-                idle.append(handle)
-            }
-        }
-        // An operation that waited for another queue's counts may have started to use an idle handle.
-        // A handle that is held up stays, so that `Flushing.heldUp` never lists a queue twice.
-        for handle in idle where handle.client.isIdle && !handle.isHeldUp { forget(handle) }
+        queues.tick(now: now)
         deadLetters.tick(now: now)
         notices.tick(now: now)
         streams.tick(now: now)
@@ -218,7 +168,7 @@ package final class GatewayLoop {
         }
         alarms.relieveMemoryAlarm(now: now)
         queueAlarms.releaseConnections()
-        retryCleanups()
+        deleter.retryCleanups()
     }
 
     // MARK: Connections
@@ -292,43 +242,11 @@ package final class GatewayLoop {
     /// Returns a number that is unique on this node in this incarnation; see `GatewayID.init(of:on:)`.
     func nextSerial() -> UInt64 { id.serial(nextNumber()) }
 
+    func nextClientGeneration() -> UInt32 { identifiers.nextClientGeneration() }
+
     /// Returns a number from the event loop's seeded pseudorandom generator.
     package func randomNumber() -> UInt64 { identifiers.randomNumber() }
 
     /// Generates a name in RabbitMQ's format: the prefix and 22 random base64url characters.
     package func uniqueName(_ prefix: String) -> String { prefix + identifiers.randomName() }
-
-    // MARK: Queues
-
-    /// Returns this event loop's handle for a queue, and creates it on first use.
-    func handle(for group: GroupID) -> QueueHandle {
-        if let known = queues[group] { return known }
-        let handle = QueueHandle(group: group, gateway: self, generation: identifiers.nextClientGeneration())
-        queues[group] = handle
-        node.wakeQueue(group)
-        let (leader, term) = node.leader(of: group)
-        handle.client.leaderChanged(to: leader, term: term)
-        return handle
-    }
-
-    /// Redirects the queue client to a reachable member if its leader is unreachable. A node without a replica of the
-    /// queue is notified neither of a new leader nor of the old leader's return, so it must ask a member.
-    private func redirectIfLeaderIsDown(_ handle: QueueHandle) {
-        guard handle.client.needsRedirect(isUp: node.isUp) else { return }
-        node.wakeQueue(handle.group)
-        let (member, _) = node.leader(of: handle.group)
-        if let member, node.isUp(member) { handle.client.redirect(to: member) }
-    }
-
-    /// Redirects the queue client to a member that may know the leader. Used on nodes without a replica of the queue.
-    private func redirect(_ handle: QueueHandle, to member: NodeID?) {
-        guard let member, handle.client.needsRedirect(isUp: node.isUp) else { return }
-        handle.client.redirect(to: member)
-    }
-
-    func forget(_ handle: QueueHandle) {
-        guard queues[handle.group] === handle else { return }
-        handle.noteUnanswered()
-        queues[handle.group] = nil
-    }
 }

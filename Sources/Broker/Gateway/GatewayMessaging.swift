@@ -16,10 +16,6 @@ package final class GatewayMessaging {
     /// The messages to send at the next flush, by destination.
     private var outboxes: [GatewayID: Outbox] = [:]
     package let requests: NodeRequests
-    /// Pending checks of whether a direct reply-to requester exists, by request number.
-    var requesterQueries: [UInt64: RequesterQuery] = [:]
-    /// The counts of connections and channels that the other nodes were last sent.
-    var usageReport = UsageReport()
     /// When each unreachable node was first reported down.
     package internal(set) var silentSince: [NodeID: Instant] = [:]
 
@@ -79,7 +75,7 @@ package final class GatewayMessaging {
         // A report can arrive after its peer link was reset. Nothing would ever clear it, so it is ignored.
         case .resources where !node.isLinked(sender), .usage where !node.isLinked(sender): break
         case .resources(let resources): gateway.alarms.receive(resources, of: sender)
-        case .directReply(let message): gateway.receive(message, from: sender)
+        case .directReply(let message): gateway.replies.receive(message, from: sender)
         case .usage(let counts): gateway.usage.learn(counts, of: sender)
         case .rpc(let rpc): requests.receive(rpc, from: sender)
         case .trace(let trace, let group): node.trace(trace, in: group)

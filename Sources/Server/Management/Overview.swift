@@ -90,7 +90,7 @@ struct Overview {
             let topology = broker.topology
             return Totals(
                 cluster_name: broker.clusterName,
-                default_queue_type: broker.loop?.defaultQueueType(in: "/")?.rawValue ?? "undefined",
+                default_queue_type: broker.loop?.declarer.defaultQueueType(in: "/")?.rawValue ?? "undefined",
                 object_totals: Objects(
                     channels: channels, connections: connections, consumers: consumers,
                     exchanges: vhosts.reduce(0) { $0 + topology.exchangeCount(vhost: $1) },
@@ -113,7 +113,7 @@ struct Overview {
             let node = Nodes.name(of: broker.nodeID, in: topology)
             return Totals(
                 cluster_name: broker.clusterName,
-                default_queue_type: broker.loop?.defaultQueueType(in: "/")?.rawValue ?? "undefined",
+                default_queue_type: broker.loop?.declarer.defaultQueueType(in: "/")?.rawValue ?? "undefined",
                 object_totals: Objects(
                     channels: nodes.reduce(0) { $0 + $1.channels },
                     connections: nodes.reduce(0) { $0 + $1.connections },

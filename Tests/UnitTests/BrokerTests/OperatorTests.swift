@@ -110,7 +110,7 @@ import Topology
         #expect(cluster.queue("q")?.machine.unconfirmedLetters == 1)
         var answers = 0
         operations(cluster[2], within: .seconds(1)).deleteQueue(queue.name, .ifUnused) { _ in answers += 1 }
-        cluster[3].gateway.afterDeadLetters(queue) { answers += 10 }
+        cluster[3].gateway.deleter.afterDeadLetters(queue) { answers += 10 }
         cluster.tick(200)
         cluster.depose(queue.group)
         cluster.tick(12_000)
@@ -165,7 +165,7 @@ import Topology
         func declare(
             _ name: String, durable: Bool = true, autoDelete: Bool = false, _ arguments: FieldTable = [:]
         ) throws(Refusal) -> QueueDeclaration {
-            try gateway.declaration(
+            try gateway.declarer.declaration(
                 QueueRequest(name, durable: durable, autoDelete: autoDelete, arguments: arguments), vhost: "/",
                 user: "guest")
         }

@@ -83,7 +83,7 @@ struct ManagementNode {
             return operations.findQueue(name, respond { ManagementResponse(200, describe($0)) })
         }
         // A responder checks whether its direct reply-to requester is still connected.
-        gatewayConnection.gateway.findRequester(name) { isThere in
+        gatewayConnection.gateway.replies.findRequester(name) { isThere in
             guard isThere else { return answer(.failure(.missing(.queue(name, vhost: gatewayConnection.vhost)))) }
             let queue = AMQP10Value.object([
                 "name": .string(name), "vhost": .string(gatewayConnection.vhost), "durable": .boolean(false),

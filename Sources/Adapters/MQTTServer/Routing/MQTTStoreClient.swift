@@ -343,7 +343,8 @@ final class MQTTStoreClient {
         isCreating = true
         let declaration = QueueDeclaration(
             vhost: host.name, name: QueueRecord.mqttStoreName, durable: true, autoDelete: false,
-            placement: gateway.placeQuorumQueue(size: gateway.configuration.queueDefaults.groupSize, isBalanced: false))
+            placement: gateway.declarer.placeQuorumQueue(
+                size: gateway.configuration.queueDefaults.groupSize, isBalanced: false))
         gateway.node.propose(.declareQueue(declaration)) { [self, host] result in
             isCreating = false
             guard group == nil, case .success(let outcome) = result else { return }

@@ -71,7 +71,7 @@ package final class GatewayChannel {
     /// Returns the channel's session with a queue, and opens it on first use.
     func session(for group: GroupID) -> QueueSession {
         if let known = sessions[group] { return known }
-        let handle = gateway.handle(for: group)
+        let handle = gateway.queues.handle(for: group)
         let session = handle.open { QueueSession(handle: handle, channel: self, id: $0) }
         sessions[group] = session
         return session

@@ -126,7 +126,7 @@ extension GatewayConnection {
         }
         guard gateway.node.topology.virtualHost(name) != nil else { throw .notAllowed("vhost \(name) not found") }
         try checkAccess(of: principal, to: name)
-        try gateway.admit(user, to: name)
+        try gateway.limiter.admit(user, to: name)
         vhost = name
         phase = .open
         announce("connection.created")
@@ -146,7 +146,7 @@ extension GatewayConnection {
     /// - Throws: if the connection is not open, or the user's channel limit is reached.
     package func openChannel(number: UInt16 = 1) throws(Refusal) -> GatewayChannel {
         guard isOpen else { throw .notAllowed("the connection is not open") }
-        try gateway.admitChannel(of: user)
+        try gateway.limiter.admitChannel(of: user)
         let channel = GatewayChannel(self, number: number)
         gateway.register(channel)
         return channel

@@ -310,7 +310,7 @@ package final class GatewayConnection {
         if ownsExclusiveQueues {
             ownsExclusiveQueues = false
             closing.beginStep()
-            gateway.connectionGone(owner, completion: closing.endStep)
+            gateway.deleter.connectionGone(owner, completion: closing.endStep)
         }
         closing.whenDone(done)
     }

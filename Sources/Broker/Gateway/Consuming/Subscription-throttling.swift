@@ -82,7 +82,7 @@ extension Subscription {
             guard let self, isStillPaused(pause), let queue = queueRecord, !channel.gateway.isOrdered(queue) else {
                 return
             }
-            channel.gateway.counts(of: queue) { [self] answer in
+            channel.gateway.queues.counts(of: queue) { [self] answer in
                 guard isStillPaused(pause) else { return }
                 // The ready messages of a work queue may be waiting for the unsent ones.
                 let mayBlock = session?.handle.workQueue?.mayBlock == true

@@ -151,7 +151,7 @@ package final class SubscriptionTable {
         let slot = freeSlots.popLast() ?? UInt32(slots.count)
         if Int(slot) == slots.count { slots.append(nil) }
         let timeout = ownTimeout ?? acknowledgementTimeout(of: queue)
-        if state == .attaching { gateway.reportIgnoredSettings(of: queue) }
+        if state == .attaching { gateway.declarer.reportIgnoredSettings(of: queue) }
         let subscription = Subscription(
             channel, slot: slot, queue: queue, options, timeout: timeout == 0 ? nil : timeout, state: state)
         slots[Int(slot)] = subscription

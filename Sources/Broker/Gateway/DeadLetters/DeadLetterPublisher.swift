@@ -58,7 +58,7 @@ final class DeadLetterPublisher {
             guard gateway.now - known.lastUse >= DeadLetterPublisher.timeout else { return }
             end(known)
         }
-        let handle = gateway.handle(for: group)
+        let handle = gateway.queues.handle(for: group)
         let source = handle.open { DeadLetterSource(handle: handle, session: $0, now: gateway.now) }
         // The answer precedes the first letter.
         source.floor.readIfDue(from: handle, in: source.session)

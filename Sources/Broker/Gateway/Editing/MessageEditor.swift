@@ -51,7 +51,7 @@ package struct MessageEditor {
         _ answer: @escaping ([Outcome]?) -> Void
     ) {
         guard !edits.isEmpty else { return answer([]) }
-        guard let handle = gateway.existing(group) else { return answer(nil) }
+        guard let handle = gateway.queues.existing(group) else { return answer(nil) }
         BatchSession.run(at: handle, until: .allOutcomes, while: isAwaited) { session in
             edits.map { handle.client.edit(session, $0) } + (readsFloor ? [handle.client.readFloor(session)] : [])
         } answer: {
@@ -63,7 +63,7 @@ package struct MessageEditor {
     package func cancel(
         _ key: JobKey, while isAwaited: @escaping () -> Bool = { true }, _ answer: @escaping (Bool?) -> Void
     ) {
-        guard let handle = gateway.existing(group) else { return answer(nil) }
+        guard let handle = gateway.queues.existing(group) else { return answer(nil) }
         let done = { (outcome: Outcome?) in
             if case .edited(let mask)? = outcome { answer(mask != 0) } else { answer(nil) }
         }

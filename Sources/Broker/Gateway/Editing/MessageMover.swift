@@ -55,7 +55,7 @@ package struct MessageMover {
     ) {
         guard let destination else { return answer(MoveOutcome(obstacle: .destinationGone)) }
         // A move cannot be withdrawn, so nothing is reserved for a destination that does not answer.
-        gateway.whenAnswered(by: destination, while: isAwaited) {
+        gateway.queues.whenAnswered(by: destination, while: isAwaited) {
             if let alarm = gateway.queueAlarms.reason(for: destination.group) {
                 return answer(MoveOutcome(obstacle: .alarm(alarm)))
             }
@@ -88,7 +88,7 @@ package struct MessageMover {
         guard !messages.isEmpty else { return answer(MoveOutcome()) }
         // The bodies need not wait for the source's answer.
         let names = messages.map { (id: $0.id, number: $0.number) }
-        guard let destination, let handle = gateway.existing(destination.group) else {
+        guard let destination, let handle = gateway.queues.existing(destination.group) else {
             return end(names, areStored: names.map { _ in false }, .destinationGone, answer)
         }
         BatchSession.run(at: handle, until: .allApplied) { session in

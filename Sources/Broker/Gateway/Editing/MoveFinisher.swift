@@ -31,7 +31,7 @@ final class MoveFinisher {
                 mover.end(names, areStored: names.map { _ in false }, nil) { _ in done() }
             }
         }
-        gateway.counts(of: destination) { answer in
+        gateway.queues.counts(of: destination) { answer in
             guard answer != .timeout else { return done() }
             let messages = move.messages.compactMap { stored in
                 var message = MovingMessage(

@@ -10,9 +10,6 @@ package protocol TopologyObserver: AnyObject {
 package struct MetadataWork {
     /// Changes that must happen and could not be proposed yet.
     var cleanups: [TopologyCommand] = []
-    var placer = DeclarationPlacer()
-    var hasReportedPlacementTag = false
-    var ignoredSettings = IgnoredSettings()
     fileprivate var effectiveArguments: [GroupID: TopologyArguments] = [:]
     let filters = SubscriptionFilters()
     package var observer: (any TopologyObserver)?
@@ -30,7 +27,7 @@ extension GatewayLoop {
     package func topologyChanged(_ changes: [TopologyChange]) {
         freshness.topologyGeneration += 1
         if changes.contains(where: \.mayChangeEffectiveArguments) {
-            for handle in queues.values { handle.forgetTraits() }
+            for handle in queues.byGroup.values { handle.forgetTraits() }
             metadataWork.effectiveArguments = [:]
         }
         for case .queueDeleted(let record) in changes { metadataWork.effectiveArguments[record.group] = nil }
@@ -59,6 +56,15 @@ extension GatewayLoop {
         bridge?.topologyChanged(changes)
         announce(changes)
         metadataWork.observer?.topologyChanged(changes)
+    }
+
+    /// True on one event loop in the cluster: the main loop of the queue's preferred leader or owner.
+    private func isPreferredGateway(of queue: QueueRecord) -> Bool {
+        guard isMainLoop else { return false }
+        switch queue.placement {
+        case .quorum(_, let leader): return leader == node.nodeID
+        case .transient(let owner, _, _): return owner == node.nodeID
+        }
     }
 
     private func endForbiddenConsumers(where isConcerned: (GatewayConnection) -> Bool) {

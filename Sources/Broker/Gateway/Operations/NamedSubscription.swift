@@ -67,7 +67,7 @@ package struct NamedSubscription {
         var arguments = wanted.arguments
         if !wanted.isDurable {
             arguments["x-expires"] = .int64(NamedSubscription.unusedLifetime)
-        } else if operations.gateway.type(impliedBy: arguments, in: operations.vhost) == .stream {
+        } else if operations.gateway.declarer.type(impliedBy: arguments, in: operations.vhost) == .stream {
             // A stream would not remember which messages the subscription has consumed.
             arguments["x-queue-type"] = .string(QueueType.quorum.rawValue)
         }

@@ -58,7 +58,7 @@ extension Operations {
             }
             try access.check(.configure, queue: request.name)
             if gateway.needsTextCheck { try TextCheck.check(request.arguments) }
-            let implied = gateway.type(impliedBy: request.arguments, in: vhost)
+            let implied = gateway.declarer.type(impliedBy: request.arguments, in: vhost)
             var checked = try QueueArguments(
                 request, vhost: vhost, defaultType: isServerNamed && implied == .stream ? nil : implied)
             try checked.checkWorkQueue(
@@ -107,7 +107,7 @@ extension Operations {
     ) {
         let owner = request.exclusive ? access.connection : nil
         owner?.ownsExclusiveQueues = true
-        let declaration = gateway.declaration(
+        let declaration = gateway.declarer.declaration(
             request, arguments, vhost: vhost, user: access.user, connection: owner?.id)
         let command = TopologyCommand.declareQueue(declaration)
         if let problem = command.problem { return answer(.failure(.conflict(problem))) }
@@ -152,10 +152,10 @@ extension Operations {
     ) {
         guard let existing = topology.queue(request.name, vhost: vhost) else { return make(request, arguments, answer) }
         // Asking a queue would restart its expiry.
-        guard existing.autoDelete, gateway.hasLiveMajority(existing.group),
+        guard existing.autoDelete, gateway.queues.hasLiveMajority(existing.group),
             topology.effectiveArguments(of: existing)["expires"] == nil
         else { return answer(.failure(refusal)) }
-        gateway.counts(of: existing) { counted in
+        gateway.queues.counts(of: existing) { counted in
             guard isAwaited() else { return }
             if counted == .queueGone { make(request, arguments, answer) } else { answer(.failure(refusal)) }
         }
@@ -198,7 +198,7 @@ extension Operations {
         _ record: QueueRecord, _ answer: @escaping Answer<DeclaredQueue>, ifSilent: (() -> Void)? = nil,
         ifGone: @escaping () -> Void
     ) {
-        gateway.counts(of: record) { counted in
+        gateway.queues.counts(of: record) { counted in
             guard isAwaited() else { return }
             switch counted {
             case .queueGone: ifGone()
@@ -225,12 +225,12 @@ extension Operations {
     private func reply(
         _ record: QueueRecord, _ counts: QueueCounts, isNew: Bool, _ answer: @escaping Answer<DeclaredQueue>
     ) {
-        let leader = gateway.queues[record.group]?.client.leader
+        let leader = gateway.queues.byGroup[record.group]?.client.leader
         gateway.lease.whenFenced(record) { isFenced in
             guard isAwaited() else { return }
             guard isFenced else { return answer(.failure(.noMetadata)) }
             gateway.statistics.churn.queuesDeclared += 1
-            if isNew { gateway.reportIgnoredSettings(of: record) }
+            if isNew { gateway.declarer.reportIgnoredSettings(of: record) }
             answer(.success(DeclaredQueue(record: record, counts: counts, leader: leader, isNew: isNew)))
         }
     }

@@ -98,7 +98,9 @@ extension Operations {
                 && !topology.bindings(source: binding.source, vhost: vhost).contains(binding)
             propose(.bind(binding), answer) {
                 guard hasHistory, let exchange else { return answer(.success(())) }
-                gateway.replayHistory(of: exchange, to: binding.destination) { answer(.success(())) }
+                RecentHistoryReplay(gateway: gateway, exchange: exchange, destination: binding.destination).run {
+                    answer(.success(()))
+                }
             }
         }
     }

@@ -49,7 +49,7 @@ package struct QueuePauser {
     private func confirmExistence(
         of record: QueueRecord, while isAwaited: @escaping () -> Bool, _ done: @escaping (Bool) -> Void
     ) {
-        gateway.counts(of: record) { answer in
+        gateway.queues.counts(of: record) { answer in
             guard answer == .timeout else { return done(answer != .queueGone) }
             if isAwaited() { confirmExistence(of: record, while: isAwaited, done) }
         }
@@ -58,8 +58,8 @@ package struct QueuePauser {
     private func sendPause(
         to record: QueueRecord, until: WallTime, while isAwaited: @escaping () -> Bool, _ done: @escaping (Bool) -> Void
     ) {
-        gateway.whenAnswered(by: record, while: isAwaited) {
-            guard let handle = gateway.existing(record.group) else { return done(false) }
+        gateway.queues.whenAnswered(by: record, while: isAwaited) {
+            guard let handle = gateway.queues.existing(record.group) else { return done(false) }
             BatchSession.run(at: handle, until: .allApplied, while: isAwaited) {
                 [handle.client.pause($0, until: until)]
             } answer: {

@@ -12,9 +12,9 @@ extension Operations {
             let done = { (outcome: Outcome?) in
                 if case .purged(let count)? = outcome { answer(.success(count)) } else { ifGone() }
             }
-            gateway.whenAnswered(by: record, while: isAwaited) {
+            gateway.queues.whenAnswered(by: record, while: isAwaited) {
                 if let channel { return channel.session(for: record.group).perform(action, while: isAwaited, done) }
-                guard let handle = gateway.existing(record.group) else { return ifGone() }
+                guard let handle = gateway.queues.existing(record.group) else { return ifGone() }
                 handle.ask(while: isAwaited, { $0.perform($1, action) }, done)
             }
         }
@@ -42,7 +42,7 @@ extension Operations {
             } else if isCounted || !conditions.isEmpty {
                 deleteCounted(record, conditions, answer)
             } else {
-                gateway.afterDeadLetters(record) { delete(record, ready: 0, answer) }
+                gateway.deleter.afterDeadLetters(record) { delete(record, ready: 0, answer) }
             }
         }
     }
@@ -54,7 +54,7 @@ extension Operations {
         if conditions.contains(.ifEmpty), record.declaredType != .quorum, topology.isEnabled(.queueBacklogBytes) {
             conditions.insert(.ignoringHeld)
         }
-        gateway.seal(record, conditions, while: isAwaited) { outcome in
+        gateway.deleter.seal(record, conditions, while: isAwaited) { outcome in
             guard isAwaited() else { return }
             switch outcome {
             case .sealed(let ready)?: delete(record, ready: ready, answer)
@@ -69,7 +69,7 @@ extension Operations {
     /// Counts, then deletes. This is not atomic, so it handles conditions only until all nodes support sealing.
     private func deleteCounted(_ record: QueueRecord, _ conditions: SealConditions, _ answer: @escaping Answer<UInt64?>)
     {
-        gateway.counts(of: record) { counted in
+        gateway.queues.counts(of: record) { counted in
             guard isAwaited() else { return }
             guard let counts = counted.counts ?? (conditions.isEmpty ? .empty : nil) else {
                 return answer(
@@ -80,7 +80,7 @@ extension Operations {
             guard consumers + ready == 0 else {
                 return answer(.failure(needed(record, ready: ready, consumers: consumers)))
             }
-            gateway.afterDeadLetters(record) { delete(record, ready: counts.ready, answer) }
+            gateway.deleter.afterDeadLetters(record) { delete(record, ready: counts.ready, answer) }
         }
     }
 

@@ -9,8 +9,11 @@ final class DelayedCopy {
     let queue: GroupID
     /// An encoded `DelayedRoute`.
     let route: Bytes
+    /// Whether the message is mandatory and has no other target. It is then returned too, as by RabbitMQ's plugin.
+    let isAlsoReturned: Bool
 
-    init(for queue: GroupID, _ route: DelayedRoute) {
+    init(for queue: GroupID, _ route: DelayedRoute, isAlsoReturned: Bool) {
+        self.isAlsoReturned = isAlsoReturned
         self.queue = queue
         self.route = route.encoded()
     }
@@ -34,6 +37,6 @@ final class DelayedCopy {
 extension QueueDeclaration {
     package init(delayQueueOf vhost: String, on gateway: GatewayLoop) {
         let size = gateway.configuration.queueDefaults.groupSize
-        self.init(delayQueueOf: vhost, placement: gateway.placeQuorumQueue(size: size, isBalanced: false))
+        self.init(delayQueueOf: vhost, placement: gateway.declarer.placeQuorumQueue(size: size, isBalanced: false))
     }
 }

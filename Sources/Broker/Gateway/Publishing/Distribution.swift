@@ -120,7 +120,7 @@ extension Publisher {
         precondition(tag == 0 || tag == distribution.firstTag + UInt64(distribution.numbered))
         distribution.numbered += 1
         message.body.withUnsafeBytes { body in
-            if message.targetCount == 0 || publish.isReturnedEarly { returnOrDrop(body) }
+            if message.targetCount == 0 || publish.delayedCopy?.isAlsoReturned == true { returnOrDrop(body) }
             if let requester = message.requester { reply(body, to: requester, tag: tag) }
             if message.reachesBridge { publishToBridge(body, tag: tag, isOnlyTarget: message.targetCount == 1) }
         }

@@ -24,7 +24,7 @@ struct PartitionNotices {
     mutating func review(on gateway: GatewayLoop) {
         let isPartitioned =
             gateway.lease.status.nodeStates.values.contains(.cutOff) && !gateway.planted(.hidesPartitions)
-        let hidden = isPartitioned ? Set(gateway.queues.values.filter(\.hasHiddenLeader).map(\.group)) : []
+        let hidden = isPartitioned ? Set(gateway.queues.byGroup.values.filter(\.hasHiddenLeader).map(\.group)) : []
         guard !hidden.isEmpty || !waits.isEmpty else { return }
         let earlier = waits
         waits = [:]

@@ -90,7 +90,7 @@ package final class PooledPublisher {
     /// Whether publishers on this route must wait, because a queue or the event loop has too many unanswered commands.
     package func isBlocked(_ route: Route) -> Bool {
         route.queues.contains { group in
-            guard let handle = gateway.queues[group] else { return false }
+            guard let handle = gateway.queues.byGroup[group] else { return false }
             return handle.client.isBlocked || (gateway.largeBodies.isFull && targets.hasUnconfirmed(group))
         }
     }

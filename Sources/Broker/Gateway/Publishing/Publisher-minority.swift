@@ -14,11 +14,8 @@ extension Publisher {
         return queues.contains { gateway.node.topology.queue(group: $0)?.isTransient == false }
     }
 
-    /// Calls `retry` once the node reaches a majority, or `refused` after it has refused the present message. Returns
-    /// false if routing has not stopped the message for lack of a majority.
-    func awaitsMajority(holding body: Bytes, retry: @escaping () -> Void, refused: @escaping () -> Void) -> Bool {
-        guard publish.awaitsMajority else { return false }
-        publish.awaitsMajority = false
+    /// Calls `retry` once the node reaches a majority, or `refused` after it has refused the present message.
+    func awaitMajority(holding body: Bytes, retry: @escaping () -> Void, refused: @escaping () -> Void) {
         pace.isSuspended = true
         connection.heldInput.wait(holding: body.count) { [self, channel] in
             channel.hasEnded || !connection.isInMinority || isLeaving
@@ -31,7 +28,6 @@ extension Publisher {
             refused()
         }
         if isLeaving { connection.heldInput.review() }
-        return true
     }
 
     private var isLeaving: Bool { pace.isLeaving || connection.output.hasLostSocket }

@@ -57,7 +57,7 @@ extension Publisher {
         pace.continuation = done
         pace.lastProgress = gateway.now
         connection.holdReading()
-        gateway.pause(self)
+        gateway.pausedPublishers.append(self)
     }
 
     /// Calls `done` when all targets have been handed the last message.
@@ -88,11 +88,11 @@ extension Publisher {
         return true
     }
 
-    fileprivate func resume() {
+    func resume() {
         precondition(isWaiting)
         pace.lastProgress = gateway.now
         distribute()
-        guard pace.distribution == nil else { return gateway.pause(self) }
+        guard pace.distribution == nil else { return gateway.pausedPublishers.append(self) }
         guard let done = pace.continuation else { return }
         pace.continuation = nil
         done()
@@ -103,48 +103,5 @@ extension Publisher {
         let wasWaiting = pace.continuation != nil
         pace = PublisherPace()
         if wasWaiting { connection.releaseReading() }
-    }
-}
-
-extension GatewayLoop {
-    /// The time before paused publishers are resumed, in which the loop polls its sockets.
-    private static let turnPause = Interval.microseconds(200)
-
-    fileprivate func pause(_ publisher: Publisher) {
-        flushing.pausedPublishers.append(publisher)
-        askForFlush()
-    }
-
-    /// Ends a turn: renews the budget, and arranges the next turn of paused publishers that can continue.
-    func endTurn() {
-        flushing.turn.renew()
-        largeBodies.unflushed = 0
-        guard !flushing.pausedPublishers.isEmpty, !flushing.isResumptionScheduled else { return }
-        let paused = flushing.pausedPublishers.filter(\.isWaiting)
-        flushing.pausedPublishers = paused
-        guard paused.contains(where: { $0.mayContinue() }) else { return }
-        flushing.isResumptionScheduled = true
-        // The pause begins after the rest of this flush, which may take longer than the pause itself.
-        node.schedule(after: .zero) { [self] in
-            node.schedule(after: GatewayLoop.turnPause) { [self] in resumePublishers() }
-        }
-    }
-
-    /// Publishers take turns: one that pauses again goes behind those that were not reached.
-    private func resumePublishers() {
-        flushing.isResumptionScheduled = false
-        flushing.turn.renew()
-        let paused = flushing.pausedPublishers
-        flushing.pausedPublishers = []
-        var skipped: [Publisher] = []
-        for publisher in paused where publisher.isWaiting {
-            if flushing.turn.isSpent || !publisher.mayContinue() {
-                skipped.append(publisher)
-            } else {
-                publisher.resume()
-            }
-        }
-        flushing.pausedPublishers.insert(contentsOf: skipped, at: 0)
-        askForFlush()
     }
 }

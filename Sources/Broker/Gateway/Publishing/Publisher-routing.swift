@@ -52,24 +52,21 @@ extension Publisher {
         gateway.flushing.turn.charge(routing.work + (head.count + routing.queues.count) / 64)
         var queues = routing.queues
         var isCacheable = routing.isCacheable
-        (publish.delayedCopy, publish.isReturnedEarly, publish.unleasedRoute) = (nil, false, nil)
-        if !routing.delayedExchanges.isEmpty, let route = delayedRoute(routing, extraKeys, properties) {
+        (publish.wait, publish.delayedCopy, publish.unleasedRoute) = (nil, nil, nil)
+        if !routing.delayedExchanges.isEmpty, let delay = DelayedPublish(self, routing, extraKeys, properties) {
             isCacheable = false
-            if publish.options.delay != nil {
-                let isReturned = publish.mandatory && queues.isEmpty && routing.bridgeSubscribers != .present
-                if !isReturned || keepsReturned(by: route.exchanges) {
-                    guard addDelayQueue(for: route, to: &queues, isLast: isLast) else { return nil }
-                    publish.isReturnedEarly = isReturned
-                    if isReturned { gateway.reportKeptReturn(by: route.exchanges[0], in: vhost) }
-                }
+            switch delay.decide(isLast: isLast) {
+            case .notDelayed: break
+            case .awaitMetadata: return nil
+            case .createDelayQueue: return wait(for: .delayQueue)
+            case .delayed(let copy, let targets): (publish.delayedCopy, queues) = (copy, targets)
             }
         }
-        publish.awaitsMajority = mustAwaitMajority(for: queues)
-        if publish.awaitsMajority { return nil }
-        let verdict = try checkAlarms(
-            of: queues, reachesBridge: routing.reachesBridge, size: head.count + body.count)
-        publish.awaitsAlarm = verdict == .mustWait
-        if publish.awaitsAlarm { return nil }
+        if mustAwaitMajority(for: queues) { return wait(for: .majority) }
+        let verdict = try gateway.queueAlarms.check(
+            queues, reachesBridge: routing.reachesBridge, size: head.count + body.count, from: connection,
+            canWait: !connection.limitsPublishersByCredit && !publish.isComplete)
+        if verdict == .mustWait { return wait(for: .endOfAlarm) }
         // A new queue is no barrier, so one of several names may be unknown only to this node.
         if !extraKeys.isEmpty && !isLast && mode != .unconfirmed && routing.exchangeName.isEmpty {
             let names = Set(extraKeys + [head.withParts { _, key, _ in Bytes(copying: key) }])
@@ -102,38 +99,9 @@ extension Publisher {
         return targets
     }
 
-    private func delayedRoute(_ routing: Routing, _ extraKeys: [Bytes], _ properties: () -> BasicProperties?)
-        -> DelayedRoute?
-    {
-        let id = publish.options.isLinked ? nil : publish.options.publishingID
-        return DelayedRoute(routing, id: id, on: gateway) { exchange, decisions in
-            let key = head.withParts { _, key, _ in Bytes(copying: key) }
-            return gateway.routeInternally(
-                to: exchange, in: connection.vhost, key: key, otherKeys: extraKeys, keeping: decisions
-            ) {
-                properties() ?? BasicProperties()
-            }
-        }
-    }
-
-    /// Whether one of the delayed exchanges keeps a copy of a message that is returned to its publisher.
-    private func keepsReturned(by exchanges: [String]) -> Bool {
-        exchanges.contains {
-            gateway.node.topology.exchange($0, vhost: connection.vhost)?.arguments["x-delayed-keep-returned"]?.flag
-                != false
-        }
-    }
-
-    /// Returns false if the message has to wait for the metadata.
-    private func addDelayQueue(for route: DelayedRoute, to queues: inout [GroupID], isLast: Bool) -> Bool {
-        let queue = gateway.node.topology.queue(QueueRecord.delayQueueName, vhost: connection.vhost)
-        // A lagging replica may lack a binding, whose queue should have the message at once.
-        guard isLast || !queues.isEmpty else { return false }
-        publish.awaitsDelayQueue = queue == nil
-        guard let queue else { return false }
-        publish.delayedCopy = DelayedCopy(for: queue.group, route)
-        queues = queues.filter { !route.streams.contains($0) } + [queue.group]
-        return true
+    private func wait(for wait: RoutingWait) -> [RouteTarget]? {
+        publish.wait = wait
+        return nil
     }
 
     private func routingProperties(_ body: UnsafeRawBufferPointer) -> BasicProperties? {
@@ -166,7 +134,8 @@ extension Publisher {
 
     /// The requester that the default exchange finds under the message's routing key.
     private func requester() -> RouteTarget? {
-        guard let address = head.withParts({ _, key, _ in ReplyAddress(name: key) }), gateway.isMember(address.node)
+        guard let address = head.withParts({ _, key, _ in ReplyAddress(name: key) }),
+            gateway.replies.isMember(address.node)
         else { return nil }
         return .requester(address)
     }

@@ -28,18 +28,23 @@ extension Publisher {
                 if isRouted {
                     whenDistributed { done(nil) }
                 } else {
-                    let isBlocked = publish.awaitsAlarm || publish.awaitsMajority
+                    let isBlocked = publish.wait == .endOfAlarm || publish.wait == .majority
                     finishAfterMetadataSync(body, rounds: isBlocked ? rounds : rounds - 1, done)
                 }
             } catch {
                 done(error)
             }
         }
-        let isBlocked = { [self] in
-            awaitsAlarm(holding: body, retry) || awaitsMajority(holding: body, retry: retry) { done(nil) }
-                || awaitsDelayQueue(holding: body, retry: retry, done)
+        let beginWait = { [self] () -> Bool in
+            switch publish.wait.take() {
+            case nil: return false
+            case .endOfAlarm: whenResumed(holding: body.count, retry)
+            case .majority: awaitMajority(holding: body, retry: retry) { done(nil) }
+            case .delayQueue: createDelayQueue(holding: body, retry: retry, done)
+            }
+            return true
         }
-        guard !isBlocked(), !channel.access.awaitDecisions(retry) else { return }
+        guard !beginWait(), !channel.access.awaitDecisions(retry) else { return }
         gateway.confirmMetadata { [self, channel] isCurrent in
             guard !channel.hasEnded else { return }
             do throws(Refusal) {
@@ -51,16 +56,14 @@ extension Publisher {
                 if case .forbidden = error, channel.access.awaitDecisions(retry) { return }
                 return done(error)
             }
-            if !isBlocked() { whenDistributed { done(nil) } }
+            if !beginWait() { whenDistributed { done(nil) } }
         }
     }
 
-    /// Creates the delay queue and calls `retry`. Returns false if routing has not stopped the message for that.
-    private func awaitsDelayQueue(
+    /// Creates the delay queue and calls `retry`.
+    private func createDelayQueue(
         holding body: Bytes, retry: @escaping () -> Void, _ done: @escaping (Refusal?) -> Void
-    ) -> Bool {
-        guard publish.awaitsDelayQueue else { return false }
-        publish.awaitsDelayQueue = false
+    ) {
         gateway.node.propose(.declareQueue(QueueDeclaration(delayQueueOf: connection.vhost, on: gateway))) {
             [self, channel] result in
             guard !channel.hasEnded else { return }
@@ -72,7 +75,6 @@ extension Publisher {
                 done(error)
             }
         }
-        return true
     }
 
     func countUnroutable() {

@@ -17,18 +17,21 @@ struct PublishState {
     var tally = 0
     /// Whether the message was passed to `Publisher.publish`, as those of a commit or of the HTTP API are.
     var isComplete = false
-    /// Set by routing if the message has to be routed again after an alarm.
-    var awaitsAlarm = false
-    /// Set by routing if it has to be routed again when the node reaches a majority.
-    var awaitsMajority = false
-    /// Set by routing if it has to be routed again when the delay queue has been created.
-    var awaitsDelayQueue = false
+    /// Set by routing if the message has to be routed again after this wait.
+    var wait: RoutingWait?
     /// Set by routing if the delay queue is among the targets. No cached route leads there.
     var delayedCopy: DelayedCopy?
-    /// Whether that is the only target of a mandatory message, which is then returned too, as by RabbitMQ's plugin.
-    var isReturnedEarly = false
     /// Set by routing if the loop has no lease, until the message is numbered or held.
     var unleasedRoute: UnleasedRoute?
+}
+
+/// What a message waits for, other than current metadata or a login backend, before it can be routed.
+enum RoutingWait {
+    case endOfAlarm
+    /// The node must reach a majority of the cluster.
+    case majority
+    /// The virtual host's delay queue must be created.
+    case delayQueue
 }
 
 /// Validates, annotates, routes and confirms a channel's messages, and applies back-pressure.
@@ -46,6 +49,8 @@ package final class Publisher {
         case transactional
     }
 
+    private enum Step { case begin, describe, finish }
+
     /// The channel owns the publisher, so deferred callbacks must capture both.
     unowned let channel: GatewayChannel
     let connection: GatewayConnection
@@ -56,6 +61,7 @@ package final class Publisher {
     /// could disconnect its publishers.
     package var refusesForDeletedTransientQueues = true
     var publish = PublishState()
+    private var lastStep = Step.finish
     /// Set if the client is a shovel or a federation link.
     var linkRound: LinkRound?
     /// The exchange and the routing key that a link's next message is stored with.
@@ -131,9 +137,12 @@ package final class Publisher {
         exchange: UnsafeRawBufferPointer, routingKey: UnsafeRawBufferPointer, mandatory: Bool,
         format: MessageFormat = .amqp091
     ) throws(Refusal) {
+        invariant(pace.distribution == nil, "the previous message has reached all its queues")
+        invariant(exchange.count <= 255 && routingKey.count <= 255, "the adapter has checked the names' lengths")
+        lastStep = .begin
         if gateway.needsTextCheck { try TextCheck.check(routingKey: routingKey) }
         publish.mandatory = mandatory
-        publish.isReturnedEarly = false
+        (publish.wait, publish.delayedCopy) = (nil, nil)
         head.begin(exchange: exchange, routingKey: routingKey, format: format)
     }
 
@@ -153,6 +162,8 @@ package final class Publisher {
     package func describe(
         _ scan: PropertyScan, _ properties: UnsafeRawBufferPointer, bodySize: Int, hasBody: Bool = true
     ) throws(Refusal) {
+        invariant(lastStep == .begin, "describe follows begin")
+        lastStep = .describe
         if gateway.needsTextCheck { try TextCheck.check(properties: properties) }
         publish.bodySize = bodySize
         gateway.statistics.messageSizes[connection.clientProtocol].note(UInt64(bodySize))
@@ -225,6 +236,9 @@ package final class Publisher {
     /// - Returns: false if routing has to wait for current metadata, the user's login backend or the end of an alarm.
     ///   The adapter then calls `finishAfterMetadataSync`.
     package func finish(_ body: UnsafeRawBufferPointer, age: MetadataAge?) throws(Refusal) -> Bool {
+        invariant(lastStep == .describe, "finish follows describe")
+        invariant(body.count == publish.bodySize, "the body has the size that was described")
+        lastStep = .finish
         publishedCount &+= 1
         return try route(body, age: age)
     }
@@ -258,6 +272,7 @@ package final class Publisher {
     /// Routing is final: stores the message in its targets, or holds it for later.
     @inline(__always)
     func dispatch(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) throws(Refusal) {
+        invariant(publish.wait == nil, "a message that waits is not stored")
         publish.routeGeneration = gateway.freshness.routeGeneration
         gateway.statistics.exchanges.count(copies: targets.count, at: publish.tally)
         if targets.isEmpty { countUnroutable() }
@@ -275,7 +290,7 @@ package final class Publisher {
     @inline(__always)
     func store(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) {
         let tag = nextTag(targets: targets.count)
-        if targets.isEmpty || publish.isReturnedEarly { returnOrDrop(body) }
+        if targets.isEmpty || publish.delayedCopy?.isAlsoReturned == true { returnOrDrop(body) }
         for index in targets.indices {
             switch targets[index] {
             case .queue(let session):
@@ -320,7 +335,7 @@ package final class Publisher {
 
     func reply(_ body: UnsafeRawBufferPointer, to address: ReplyAddress, tag: UInt64) {
         defer { if tag != 0 { confirm(tag...tag) } }
-        gateway.deliverReply(head.message(body: body), to: address)
+        gateway.replies.deliver(head.message(body: body), to: address)
         guard address.gateway != gateway.id, gateway.node.commandBudget(to: address.node) == nil else { return }
         connection.waitForPeerLink()
     }

@@ -34,29 +34,10 @@ package struct IgnoredSettings {
     }
 
     /// Logs each sentence once, with the first queue that it is true of.
-    fileprivate mutating func log(_ sentences: [String], of queue: QueueRecord, to logger: Logger) {
+    mutating func log(_ sentences: [String], of queue: QueueRecord, to logger: Logger) {
         for sentence in sentences where logged.count < IgnoredSettings.logLimit && logged.insert(sentence).inserted {
             logger.warning("\(sentence)", metadata: ["queue": "\(queue.name)", "vhost": "\(queue.vhost)"])
         }
-    }
-}
-
-extension GatewayLoop {
-    /// Logs the first message of a delayed exchange that is both returned and kept. A publisher that repeats returned
-    /// messages duplicates them.
-    func reportKeptReturn(by exchange: String, in vhost: String) {
-        guard connectionCount.isFirstKeptReturn(by: exchange, in: vhost) else { return }
-        logger.warning(
-            """
-            a returned message is kept for queues that are bound later, so publishing it again duplicates it; \
-            to keep none, delete the exchange and declare it with x-delayed-keep-returned: false
-            """,
-            metadata: ["exchange": "\(exchange)", "vhost": "\(vhost)"])
-    }
-
-    func reportIgnoredSettings(of queue: QueueRecord) {
-        let sentences = IgnoredSettings.of(queue, in: node.topology, configuration)
-        metadataWork.ignoredSettings.log(sentences, of: queue, to: logger)
     }
 }
 

@@ -84,7 +84,7 @@ extension GatewayLoop {
     package func peek(
         at record: QueueRecord, skipping skipped: Int, count: Int, _ answer: @escaping ([PeekedMessage]?) -> Void
     ) {
-        guard let handle = existing(record.group) else { return answer(nil) }
+        guard let handle = queues.existing(record.group) else { return answer(nil) }
         PeekSession.run(at: handle, (skipped, count), answer)
     }
 

@@ -40,7 +40,7 @@ final class PendingCloses {
     /// Calls `done` when the queue client's commands so far have reached the goal, or after the timeout.
     func wait(until goal: Goal, _ done: @escaping () -> Void) {
         let deadline = (handle.leaderlessSince ?? gateway.now) + PendingCloses.timeout
-        guard gateway.now < deadline, gateway.hasLiveMajority(handle.group) else { return done() }
+        guard gateway.now < deadline, gateway.queues.hasLiveMajority(handle.group) else { return done() }
         let close = Close(goal: goal, batch: handle.client.lastBatch, deadline: deadline, done: done)
         if goal == .sent { sending.append(close) } else { committing.append(close) }
         handle.markDirty()
@@ -61,7 +61,7 @@ final class PendingCloses {
         while let first = committing.first, isOver(first) {
             committing.popFirst()
             guard first.goal == .deletedIfUnused, gateway.now < first.deadline,
-                let queue = gateway.existing(handle.group)
+                let queue = gateway.queues.existing(handle.group)
             else {
                 first.done()
                 continue

@@ -20,7 +20,7 @@ final class PublishTargets {
     /// The target for a queue, opened when it is first needed.
     func target(_ group: GroupID, _ gateway: GatewayLoop) -> PublishTarget {
         if let known = targets[group] { return known }
-        let handle = gateway.handle(for: group)
+        let handle = gateway.queues.handle(for: group)
         let target = handle.open { PublishTarget(handle, $0, among: self) }
         targets[group] = target
         return target

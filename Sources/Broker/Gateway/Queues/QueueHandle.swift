@@ -253,6 +253,6 @@ final class QueueHandle {
         let asked = countRequests.sorted { $0.key < $1.key }
         countRequests.removeAll()
         for (_, waiting) in asked { waiting.answer(.queueGone) }
-        gateway.forget(self)
+        gateway.queues.forget(self)
     }
 }

@@ -89,7 +89,7 @@ final class QueueSession: QueueSessionDelegate {
     private var publisher: Publisher { channel.publisher }
 
     /// Whether the queue has a leader, as far as is known.
-    var hasLeader: Bool { handle.client.leader != nil && channel.gateway.hasLiveMajority(handle.group) }
+    var hasLeader: Bool { handle.client.leader != nil && channel.gateway.queues.hasLiveMajority(handle.group) }
 
     // MARK: Commands
 

@@ -115,7 +115,7 @@ extension GatewayLoop {
         let messages = messages.map { isCurrent ? $0.asKept : $0.older(knowsDeaths: knowsDeaths) }
         let limit = configuration.maxMessageSize
         guard messages.allSatisfy({ $0.bodyLength <= limit }) else { return answer(.tooLarge(limit: limit)) }
-        guard let handle = existing(group) else { return answer(.unknown) }
+        guard let handle = queues.existing(group) else { return answer(.unknown) }
         guard !messages.isEmpty else { return answer(.stored(refused: 0)) }
         let mustFit = mustFit && node.topology.isEnabled(.fittingInsertions)
         BatchSession.run(at: handle, until: .allApplied) { session in

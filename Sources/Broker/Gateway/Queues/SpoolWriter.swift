@@ -116,8 +116,8 @@ final class SpoolWriter {
         handle.markDirty()
         guard nextBatch != 0 else { return true }
         let (gateway, end) = (handle.gateway, TopologyCommand.endSpool(id, isDelivered: isDelivered))
-        gateway.cleanUp(end)
-        if mayReappear { gateway.node.schedule(after: SpoolWriter.requestLifetime) { gateway.cleanUp(end) } }
+        gateway.deleter.cleanUp(end)
+        if mayReappear { gateway.node.schedule(after: SpoolWriter.requestLifetime) { gateway.deleter.cleanUp(end) } }
         return true
     }
 }

@@ -1,8 +1,18 @@
 package import Primitives
 import Topology
 
-/// Finds the alarms that concern a queue.
+/// Finds the alarms that concern a queue, and decides whether they stop a message.
 package struct QueueAlarms {
+    enum Verdict {
+        case unaffected
+        /// The message goes to an alarmed node, because it cannot wait.
+        case tolerated
+        case mustWait
+    }
+
+    /// The bytes that one event loop accepts during an alarm from the publishers that cannot wait.
+    private static let allowance = 16 << 20
+
     let gateway: GatewayLoop
 
     /// Why the publishers to a queue have to wait; nil if no alarm concerns it.
@@ -18,6 +28,25 @@ package struct QueueAlarms {
         }
         let exempt = source.flatMap { gateway.node.topology.queue(group: $0)?.members } ?? []
         return gateway.alarms.active.scopedAlarms(of: queue.members.filter { !exempt.contains($0) })
+    }
+
+    /// Decides on a routed message, and blocks its connection if one of its queues has a replica on an alarmed node.
+    /// Routes to such queues are not cached, so the messages to all other queues need no check.
+    ///
+    /// - Parameter canWait: false if waiting would delay the acknowledgements of a client with credit, or of a commit.
+    func check(
+        _ queues: [GroupID], reachesBridge: Bool, size: Int, from connection: GatewayConnection, canWait: Bool
+    ) throws(Refusal) -> Verdict {
+        guard !gateway.alarms.active.scoped.isEmpty else { return .unaffected }
+        let mqttStore = reachesBridge ? gateway.node.topology.mqttStore(vhost: connection.vhost)?.group : nil
+        guard connection.meetsAlarm(at: queues + [mqttStore].compactMap(\.self)), let reason = connection.alarmReason
+        else { return .unaffected }
+        let refusal = Refusal.unavailable("publishers are blocked: a node with a replica of the queue is \(reason)")
+        guard connection.socketAdapter != nil else { throw refusal }
+        if canWait { return .mustWait }
+        guard gateway.alarms.toleratedBytes < Self.allowance else { throw refusal }
+        gateway.alarms.toleratedBytes += size
+        return .tolerated
     }
 
     /// Releases the connections whose queue has been deleted, or moved off its alarmed node.

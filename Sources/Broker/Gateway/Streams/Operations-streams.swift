@@ -194,7 +194,7 @@ extension Operations {
         _ command: StreamCommand, on record: QueueRecord, _ answer: @escaping Answer<Value>,
         ifGone: @escaping () -> Void, _ done: @escaping () -> Void
     ) {
-        guard let handle = gateway.existing(record.group) else { return ifGone() }
+        guard let handle = gateway.queues.existing(record.group) else { return ifGone() }
         BatchSession.run(at: handle, until: .allApplied, while: isAwaited) {
             [handle.client.perform($0, command)]
         } answer: {

@@ -163,7 +163,7 @@ package struct StreamBackups {
         guard chunks.allSatisfy({ $0.data.count <= limit + EntryHeader.sizeLimit }) else {
             return answer(.failure(.tooLarge(limit: limit)))
         }
-        guard let handle = gateway.existing(group) else { return answer(.failure(.streamDeleted)) }
+        guard let handle = gateway.queues.existing(group) else { return answer(.failure(.streamDeleted)) }
         BatchSession.run(at: handle, until: .allApplied) { session in
             var sequences = first.map { handle.client.perform(session, $0) }
             for chunk in chunks {

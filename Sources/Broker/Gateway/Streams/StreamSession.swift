@@ -156,7 +156,7 @@ extension GatewayChannel {
     /// Returns the channel's session with an existing stream, and opens it on first use. It closes with the channel.
     package func streamSession(for stream: QueueRecord) -> StreamSession {
         if let known = streamSessions[stream.group] { return known }
-        let handle = gateway.handle(for: stream.group)
+        let handle = gateway.queues.handle(for: stream.group)
         let session = handle.open { StreamSession(handle, $0, channel: self) }
         streamSessions[stream.group] = session
         return session

@@ -54,7 +54,7 @@ final class NoticePublisher {
     }
 
     func store(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, in group: GroupID) {
-        guard !gateway.handle(for: group).client.isBlocked else { return }
+        guard !gateway.queues.handle(for: group).client.isBlocked else { return }
         targets.target(group, gateway).publish(head, body)
     }
 

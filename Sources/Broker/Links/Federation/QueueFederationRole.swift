@@ -70,7 +70,7 @@ final class QueueFederationRole: LinkRole {
     private func poll() {
         guard let due = nextPoll, due <= context.now, link != nil, let queue else { return }
         nextPoll = nil
-        context.gateway.counts(of: queue, asDemand: true) { [weak self] in self?.handle($0.counts) }
+        context.gateway.queues.counts(of: queue, asDemand: true) { [weak self] in self?.handle($0.counts) }
     }
 
     private func handle(_ answer: QueueCounts?) {

@@ -189,7 +189,7 @@ final class ClientPool {
     func readCounts(of queue: QueueRecord) {
         let since = simulation.checker.applied(of: queue.group)
         openCounts += 1
-        process.broker.anyLoop().gateway.counts(of: queue) { [unowned self] answer in
+        process.broker.anyLoop().gateway.queues.counts(of: queue) { [unowned self] answer in
             openCounts -= 1
             guard case .counts(let counts) = answer else { return }
             simulation.checker.read(queue.group, since: since, ready: counts.ready, held: counts.unacknowledged)

@@ -120,7 +120,7 @@ final class RunbookOperator {
         declarations += 1
         request { [self, name = "operator-\(declarations)"] process in
             onAnyLoop(of: process) { [self] loop, isCurrent in
-                let placement = loop.placeQuorumQueue(size: size, isBalanced: false)
+                let placement = loop.declarer.placeQuorumQueue(size: size, isBalanced: false)
                 if isCurrent, case .quorum(let members, _) = placement { check(added: members, to: [], by: process) }
                 let queue = QueueDeclaration(
                     vhost: "/", name: name, durable: true, autoDelete: false, placement: placement)
@@ -132,9 +132,9 @@ final class RunbookOperator {
     private func rebalance(without node: NodeID? = nil) {
         request(avoiding: node) { [self] process in
             let (loop, topology) = (process.broker.loop, process.shard.topology)
-            let nodes = loop.eligibleNodes(among: process.shard.clusterMembers.filter { $0 != node })
+            let nodes = loop.declarer.eligibleNodes(among: process.shard.clusterMembers.filter { $0 != node })
             var spread = QueueRebalancer(
-                topology.groups, over: nodes, zones: topology.zonesByNode, replicas: loop.targetReplicaCount)
+                topology.groups, over: nodes, zones: topology.zonesByNode, replicas: loop.declarer.targetReplicaCount)
             for move in spread.moves() {
                 check(added: move.members, to: topology.queue(group: GroupID(move.queue))?.members ?? [], by: process)
                 propose(move, at: process)

@@ -24,7 +24,8 @@ struct ScriptedQueue {
 
     /// Declares the queue with the three members that a client of `node` would get.
     init(_ script: Script, placedBy node: NodeID) throws {
-        let placement = try script.process(node).broker.anyLoop().gateway.placeQuorumQueue(size: 3, isBalanced: false)
+        let placement = try script.process(node).broker.anyLoop().gateway.declarer.placeQuorumQueue(
+            size: 3, isBalanced: false)
         try self.init(script, placement, through: node, name: Self.name)
     }
 

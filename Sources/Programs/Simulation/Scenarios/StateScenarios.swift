@@ -72,7 +72,7 @@ struct StateScenarios {
                 "\(process.node) reports the state \(state) and the leader \(String(describing: leader))")
         }
         let gateway = try script.process(NodeID(1)).broker.anyLoop().gateway
-        let eligible = gateway.eligibleNodes(among: simulation.nodes).live
+        let eligible = gateway.declarer.eligibleNodes(among: simulation.nodes).live
         try script.require(eligible.count == 3, invariant: StatusCheck.invariant, "new replicas go to \(eligible)")
         simulation.coverage.add(.waitingNode)
         script.kill(NodeID(4))

@@ -150,7 +150,9 @@ struct VirtualHosts {
     private static func describe(_ record: VirtualHostRecord, tags: [JSON], _ broker: NodeBroker) -> VirtualHostView {
         var view = VirtualHostView(record)
         view.tags = tags.compactMap(\.string)
-        if let type = broker.loop?.defaultQueueType(in: record.name) { view.default_queue_type = type.rawValue }
+        if let type = broker.loop?.declarer.defaultQueueType(in: record.name) {
+            view.default_queue_type = type.rawValue
+        }
         view.tracing = broker.topology.lists(record.name, in: Topology.copiedVirtualHostsParameter)
         view.protected_from_deletion = broker.topology.lists(record.name, in: Topology.protectedVirtualHostsParameter)
         for node in broker.topology.nodes {

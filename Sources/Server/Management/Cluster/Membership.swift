@@ -268,10 +268,10 @@ struct Membership {
     private func rebalancer(of records: [QueueRecord], without left: [NodeID]) async throws -> QueueRebalancer {
         let (nodes, zones) = try await view.read { broker in
             let members = broker.shard.clusterMembers.filter { !left.contains($0) }
-            return (broker.loop?.eligibleNodes(among: members), broker.topology.zonesByNode)
+            return (broker.loop?.declarer.eligibleNodes(among: members), broker.topology.zonesByNode)
         }
         guard let nodes, !nodes.live.isEmpty else { throw HTTPError(.badRequest, message: "no other node is up") }
-        let intended = try await view.inSlices(records) { $1.loop?.targetReplicaCount(of: $0) ?? 0 }
+        let intended = try await view.inSlices(records) { $1.loop?.declarer.targetReplicaCount(of: $0) ?? 0 }
         let copies = Dictionary(uniqueKeysWithValues: zip(records.map(\.id), intended))
         return QueueRebalancer(records, over: nodes, zones: zones) { copies[$0.id] ?? 0 }
     }

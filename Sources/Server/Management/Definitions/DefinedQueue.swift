@@ -23,7 +23,7 @@ extension DefinedQueue {
     /// - Throws: if dropping arguments cannot make the declaration valid.
     func declaration(_ loop: GatewayLoop) throws(Refusal) -> (QueueDeclaration, [Refusal]) {
         func declare(_ arguments: FieldTable) throws(Refusal) -> QueueDeclaration {
-            try loop.declaration(
+            try loop.declarer.declaration(
                 QueueRequest(name, durable: durable, autoDelete: autoDelete, arguments: arguments), vhost: vhost,
                 type: durable && !autoDelete ? type : nil, hasClassicDefaults: hasClassicDefaults,
                 isAnywhere: arguments["x-queue-leader-locator"]?.text != "client-local", user: user)

@@ -152,7 +152,7 @@ struct MessageImports {
         let outcome: RestorationOutcome = try await view.ask(within: NodeView.changeLimit) { broker, done in
             guard let loop = broker.loop else { return done(.success(.unknown)) }
             // A publish cannot be withdrawn, so repeated requests must not pile up at a queue without a leader.
-            loop.counts(of: queue) { answer in
+            loop.queues.counts(of: queue) { answer in
                 guard answer != .timeout else { return done(.success(.unknown)) }
                 loop.restore(messages, into: queue.group, adoptsKeys: true, mustFit: true) { done(.success($0)) }
             }

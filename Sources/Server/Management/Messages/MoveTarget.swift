@@ -74,7 +74,7 @@ struct MoveTarget: Sendable {
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             let isKnown = broker.topology.queue(queue.name, vhost: queue.vhost)?.group == queue.group
             guard isKnown else { return done(.success(false)) }
-            loop.counts(of: queue) { _ in done(.success(true)) }
+            loop.queues.counts(of: queue) { _ in done(.success(true)) }
         }
         guard exists else { return nil }
         if let numbers = try await view.askAll(request).joined().first { return numbers }

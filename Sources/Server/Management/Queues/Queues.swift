@@ -168,7 +168,7 @@ struct Queues {
                     return answer(result.map(\.isNew))
                 }
                 // Wait for a reply from the new queue, so that it has a leader when the client gets the response.
-                loop.counts(of: queue.record) { _ in answer(.success(true)) }
+                loop.queues.counts(of: queue.record) { _ in answer(.success(true)) }
             }
         }
         return Response(status: isNew ? .created : .noContent)

@@ -3,15 +3,22 @@ import QueueClient
 import QuorumQueue
 package import Topology
 
-// Delays the deletion of a queue briefly, so that its pending dead letters can be forwarded first.
-extension GatewayLoop {
+/// Prepares and retries the deletion of queues. A deletion waits briefly, so that the queue's pending dead letters can
+/// be forwarded first.
+///
+/// This is a view of the gateway, so that a deferred callback that captures it keeps the gateway alive.
+package struct QueueDeleter {
     /// The longest time that a deletion waits for dead letters to be forwarded.
     package static let deadLetterTimeout = Interval.seconds(2)
     /// The timeout after a connection has closed. It is short because the client may redeclare its exclusive queues.
-    static let shortDeadLetterTimeout = Interval.milliseconds(200)
-    private static let letterPause = Interval.milliseconds(50)
+    private static let shortDeadLetterTimeout = Interval.milliseconds(200)
+    private static let retryPause = Interval.milliseconds(50)
     /// How long a deletion with `ifEmpty` waits for consumers to settle their deliveries.
     private static let settlementTimeout = Interval.milliseconds(200)
+
+    let gateway: GatewayLoop
+
+    private var node: any BrokerNode { gateway.node }
 
     private func mayHaveDeadLetters(_ record: QueueRecord) -> Bool {
         node.topology.isEnabled(.deadLettersBeforeDeletion)
@@ -26,8 +33,8 @@ extension GatewayLoop {
     ) {
         // `ifEmpty` also covers dead letters. It waits briefly because recent deliveries may not be settled yet.
         let timeout: Interval =
-            if conditions.contains(.ifEmpty) { GatewayLoop.settlementTimeout } else {
-                mayHaveDeadLetters(record) ? GatewayLoop.deadLetterTimeout : .zero
+            if conditions.contains(.ifEmpty) { Self.settlementTimeout } else {
+                mayHaveDeadLetters(record) ? Self.deadLetterTimeout : .zero
             }
         seal(record, conditions, until: node.instant + timeout, while: isAwaited, answer)
     }
@@ -36,12 +43,12 @@ extension GatewayLoop {
         _ record: QueueRecord, _ conditions: SealConditions, until end: Instant,
         while isAwaited: @escaping () -> Bool, _ answer: @escaping (Outcome?) -> Void
     ) {
-        whenAnswered(by: record, while: isAwaited) { [self] in
-            guard let handle = existing(record.group) else { return answer(nil) }
+        gateway.queues.whenAnswered(by: record, while: isAwaited) {
+            guard let handle = gateway.queues.existing(record.group) else { return answer(nil) }
             let waits = node.instant < end
-            let isForLetters = waits && !conditions.contains(.ifEmpty)
-            let all = isForLetters ? conditions.union(.ifDeadLettersForwarded) : conditions
-            handle.ask(while: isAwaited, { $0.seal($1, all) }) { [self] outcome in
+            let awaitsDeadLetters = waits && !conditions.contains(.ifEmpty)
+            let all = awaitsDeadLetters ? conditions.union(.ifDeadLettersForwarded) : conditions
+            handle.ask(while: isAwaited, { $0.seal($1, all) }) { outcome in
                 switch outcome {
                 case nil where node.topology.queue(group: record.group) != nil:
                     // The queue exists but the session was lost, so the outcome is unknown. Retry.
@@ -49,7 +56,7 @@ extension GatewayLoop {
                 case .inUse(ready: 0, let others, consumers: 0)? where waits && others > 0: break
                 default: return answer(outcome)
                 }
-                node.schedule(after: GatewayLoop.letterPause) { [self] in
+                node.schedule(after: Self.retryPause) {
                     seal(record, conditions, until: end, while: isAwaited, answer)
                 }
             }
@@ -82,5 +89,48 @@ extension GatewayLoop {
         node.schedule(after: timeout) { end() }
         // Sealing the queue prevents new dead letters between this check and the deletion.
         seal(record, .ifDeadLettersForwarded, until: node.instant + timeout, while: { waiting != nil }) { _ in end() }
+    }
+
+    /// Deletes a closed connection's exclusive queues. `completion` runs when they are deleted or a retry is queued.
+    func connectionGone(_ owner: ConnectionOwner, completion: @escaping () -> Void) {
+        let queues = node.topology.exclusiveQueues(of: owner)
+        afterDeadLetters(queues, within: Self.shortDeadLetterTimeout) {
+            deleteInBatches(queues[...]) { cleanUp(.connectionClosed(owner), completion: completion) }
+        }
+    }
+
+    /// The most queues of a closed connection that are deleted together. Every node applies a batch in one turn.
+    private static let deletionBatch = 256
+
+    /// Deletes queues one batch after another, until at most one batch is left or a deletion fails. The caller's
+    /// `connectionClosed` command removes the rest.
+    private func deleteInBatches(_ queues: ArraySlice<QueueRecord>, then completion: @escaping () -> Void) {
+        guard queues.count > Self.deletionBatch else { return completion() }
+        var unanswered = Self.deletionBatch
+        var hasFailed = false
+        for queue in queues.prefix(Self.deletionBatch) {
+            node.propose(.deleteQueue(vhost: queue.vhost, name: queue.name, expected: queue.id)) { result in
+                precondition(unanswered > 0, "a proposal is answered once")
+                unanswered -= 1
+                if case .failure = result { hasFailed = true }
+                guard unanswered == 0 else { return }
+                deleteInBatches(hasFailed ? [] : queues.dropFirst(Self.deletionBatch), then: completion)
+            }
+        }
+    }
+
+    /// Proposes a change, and queues it for a retry if it fails. `completion` runs after the first attempt.
+    func cleanUp(_ command: TopologyCommand, completion: @escaping () -> Void = {}) {
+        node.propose(command) { result in
+            if case .failure = result { gateway.metadataWork.cleanups.append(command) }
+            completion()
+        }
+    }
+
+    func retryCleanups() {
+        guard !gateway.metadataWork.cleanups.isEmpty else { return }
+        let due = gateway.metadataWork.cleanups
+        gateway.metadataWork.cleanups.removeAll()
+        for command in due { cleanUp(command) }
     }
 }

@@ -1,12 +1,24 @@
 import AMQP
 import Logging
+import NodeTypes
+package import Primitives
 package import Topology
 
-extension GatewayLoop {
+/// Turns a request for a new queue into a declaration for the metadata: chooses the queue's type and its replicas.
+package final class QueueDeclarer {
+    private unowned let gateway: GatewayLoop
+    private var placer = DeclarationPlacer()
+    private var hasReportedPlacementTag = false
+    private var ignoredSettings = IgnoredSettings()
+
+    init(_ gateway: GatewayLoop) { self.gateway = gateway }
+
+    private var node: any BrokerNode { gateway.node }
+
     /// The type of queues that are declared in a virtual host without one; nil if they get classic defaults.
     package func defaultQueueType(in vhost: String) -> QueueType? {
         node.topology.virtualHost(vhost).flatMap { QueueType(rawValue: $0.defaultQueueType) }
-            ?? configuration.queueDefaults.type ?? (node.topology.hasEarlierDefaults ? .quorum : nil)
+            ?? gateway.configuration.queueDefaults.type ?? (node.topology.hasEarlierDefaults ? .quorum : nil)
     }
 
     /// The type of a queue whose arguments do not name one; nil if nothing asks for a type. `x-max-priority` implies a
@@ -50,21 +62,22 @@ extension GatewayLoop {
     ) -> QueueDeclaration {
         // Released versions accept any tag, so it cannot be refused.
         if let tag = request.arguments["x-member-placement-tag"], tag.text != "az",
-            !metadataWork.hasReportedPlacementTag
+            !hasReportedPlacementTag
         {
-            metadataWork.hasReportedPlacementTag = true
-            logger.warning(
+            hasReportedPlacementTag = true
+            gateway.logger.warning(
                 "x-member-placement-tag has no effect: replicas are always spread by node_tags.az",
                 metadata: ["vhost": "\(vhost)", "queue": "\(request.name)"])
         }
         // A placement that will not be used must not count as load.
-        let placer = metadataWork.placer
-        defer { if node.topology.queue(request.name, vhost: vhost) != nil { metadataWork.placer = placer } }
+        let placerBefore = placer
+        defer { if node.topology.queue(request.name, vhost: vhost) != nil { placer = placerBefore } }
         let placement =
             arguments.isTransient
             ? QueuePlacement.transient(owner: node.nodeID, incarnation: node.incarnation, connection: connection)
             : placeQuorumQueue(
-                size: arguments.groupSize ?? configuration.queueDefaults.groupSize, isBalanced: arguments.isBalanced,
+                size: arguments.groupSize ?? gateway.configuration.queueDefaults.groupSize,
+                isBalanced: arguments.isBalanced,
                 isAnywhere: isAnywhere)
         var declaration = QueueDeclaration(
             vhost: vhost, name: request.name, durable: request.durable, autoDelete: request.autoDelete,
@@ -76,7 +89,7 @@ extension GatewayLoop {
         guard arguments.isStream else { return declaration }
         // Policies also decide where a stream is placed.
         let settings = node.topology.effectiveArguments(ofNew: declaration)
-        metadataWork.placer = placer
+        placer = placerBefore
         declaration.placement = placeQuorumQueue(
             size: streamReplicaCount(settings),
             isBalanced: settings["queue-leader-locator"].map { $0 != .string("client-local") } ?? false,
@@ -87,12 +100,43 @@ extension GatewayLoop {
     /// By default, a stream has a replica on every node, up to `TopologyLimit.replicas`.
     private func streamReplicaCount(_ settings: TopologyArguments) -> Int {
         if case .int(let size)? = settings["initial-cluster-size"], size > 0 { return Int(clamping: size) }
-        return max(node.members.count, configuration.queueDefaults.groupSize)
+        return max(node.members.count, gateway.configuration.queueDefaults.groupSize)
     }
 
     package func targetReplicaCount(of queue: QueueRecord) -> Int {
         if queue.type == .stream { return streamReplicaCount(node.topology.effectiveArguments(of: queue)) }
         if case .int(let size)? = queue.arguments["x-quorum-initial-group-size"] { return Int(clamping: size) }
-        return configuration.queueDefaults.groupSize
+        return gateway.configuration.queueDefaults.groupSize
+    }
+
+    /// Chooses the members of a new group. This node, where the client is, is one of them unless `isAnywhere`, or it
+    /// is being removed or has an alarm. It is then also the preferred leader, unless `isBalanced`.
+    package func placeQuorumQueue(size: Int, isBalanced: Bool, isAnywhere: Bool = false) -> QueuePlacement {
+        let here = node.nodeID
+        var candidates = node.members
+        if !candidates.contains(here) { candidates.append(here) }
+        // Rotation makes event loops that see the same counts break ties differently.
+        let start = Int(gateway.nextNumber() % UInt64(candidates.count))
+        let nodes = eligibleNodes(among: Array(candidates[start...] + candidates[..<start]))
+        return placer.place(
+            size: size, anchor: isAnywhere ? nil : here, among: nodes, isBalanced: isBalanced || isAnywhere,
+            in: node.topology)
+    }
+
+    package func eligibleNodes(among members: [NodeID]) -> EligibleNodes {
+        // A small cluster has no scoped alarms, because an alarm blocks all publishers wherever their queues are.
+        let isBlind =
+            gateway.planted(.placesOnAlarmedNodes) || !gateway.isMainLoop && gateway.planted(.keepsAlarmsOnMainLoop)
+        let alarmed = isBlind ? [] : gateway.alarms.active.scoped.keys.sorted()
+        return EligibleNodes(
+            members, isUp: { $0 == node.nodeID || node.isUp($0) && gateway.lease.state(of: $0) == .serving },
+            alarmed: alarmed,
+            in: node.topology,
+            at: node.wallTime)
+    }
+
+    func reportIgnoredSettings(of queue: QueueRecord) {
+        let sentences = IgnoredSettings.of(queue, in: node.topology, gateway.configuration)
+        ignoredSettings.log(sentences, of: queue, to: gateway.logger)
     }
 }

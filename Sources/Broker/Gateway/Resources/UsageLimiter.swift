@@ -1,18 +1,22 @@
 import Primitives
 import Topology
 
-struct UsageReport {
-    /// The usage counters that have a limit, as of the topology's access generation `generation`.
-    fileprivate var limited: [Usage] = []
-    fileprivate var generation: UInt64?
-    /// The last report sent to the other nodes, and its time.
-    fileprivate var reported: [Usage: Int] = [:]
-    fileprivate var reportedAt = Instant.zero
-}
-
 /// Limits of users and virtual hosts. Each node adds its peers' reported usage to its own. Clients that connect to
 /// different nodes within a tenth of a second can therefore exceed a limit by their number.
-extension GatewayLoop {
+final class UsageLimiter {
+    private unowned let gateway: GatewayLoop
+    /// The usage counters that have a limit, as of the topology's access generation `generation`.
+    private var limited: [Usage] = []
+    private var generation: UInt64?
+    /// The last report sent to the other nodes, and its time.
+    private var reported: [Usage: Int] = [:]
+    private var reportedAt = Instant.zero
+
+    init(_ gateway: GatewayLoop) { self.gateway = gateway }
+
+    private var node: any BrokerNode { gateway.node }
+    private var usage: UsageCount { gateway.usage }
+
     /// Counts a new connection.
     ///
     /// - Throws: if its user or virtual host has reached the connection limit.
@@ -50,20 +54,19 @@ extension GatewayLoop {
     /// Reports this node's usage of all limited resources to its peers, after a change and once a second.
     func reportUsage() {
         let topology = node.topology
-        if topology.accessGeneration != messaging.usageReport.generation {
-            messaging.usageReport.generation = topology.accessGeneration
-            messaging.usageReport.limited = topology.limitedOwners.flatMap { owner in
+        if topology.accessGeneration != generation {
+            generation = topology.accessGeneration
+            limited = topology.limitedOwners.flatMap { owner in
                 owner.limits.filter { $0 != .queues }.map { Usage($0, of: owner) }
             }
         }
-        guard !messaging.usageReport.limited.isEmpty || !messaging.usageReport.reported.isEmpty else { return }
-        let current = usage.own(messaging.usageReport.limited)
-        guard current != messaging.usageReport.reported || now - messaging.usageReport.reportedAt >= Interval.seconds(1)
-        else { return }
-        messaging.usageReport.reported = current
-        messaging.usageReport.reportedAt = now
+        guard !limited.isEmpty || !reported.isEmpty else { return }
+        let current = usage.own(limited)
+        guard current != reported || gateway.now - reportedAt >= Interval.seconds(1) else { return }
+        reported = current
+        reportedAt = gateway.now
         for other in topology.nodes.map(\.id).sorted() where other != node.nodeID {
-            messaging.post(.usage(current), to: GatewayID(node: other, loop: 0))
+            gateway.messaging.post(.usage(current), to: GatewayID(node: other, loop: 0))
         }
     }
 }

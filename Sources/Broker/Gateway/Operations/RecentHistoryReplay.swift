@@ -1,0 +1,70 @@
+import AMQP
+import AMQP10
+import Messages
+import Primitives
+import Topology
+
+/// Replays the messages of a recent-history exchange to a newly bound queue or exchange.
+struct RecentHistoryReplay {
+    /// The most messages of a history that one replay holds in memory.
+    private static let batchSize = 20
+
+    let gateway: GatewayLoop
+    let exchange: ExchangeRecord
+    let destination: BindingDestination
+
+    /// Calls `done` even if the history is unavailable.
+    func run(skipping replayed: Int = 0, _ done: @escaping () -> Void) {
+        guard let name = exchange.historyQueue, let queue = gateway.node.topology.queue(name, vhost: exchange.vhost)
+        else {
+            return done()
+        }
+        gateway.peek(at: queue, skipping: replayed, count: Self.batchSize) { seen in
+            guard let seen, !seen.isEmpty else { return done() }
+            var byQueue: [GroupID: [RestoredMessage]] = [:]
+            for message in seen.map(\.message) {
+                guard let copy = try? RestoredMessage(message, due: .zero, now: gateway.node.wallTime, id: nil) else {
+                    continue
+                }
+                for group in targetQueues(of: message) {
+                    byQueue[group, default: []].append(copy)
+                }
+            }
+            let replayed = replayed + seen.count
+            let isLast = seen.count < Self.batchSize || replayed >= exchange.historyLength ?? 0
+            var open = 1
+            func answered() {
+                open -= 1
+                guard open == 0 else { return }
+                if isLast { done() } else { run(skipping: replayed, done) }
+            }
+            for (group, messages) in byQueue.sorted(by: { $0.key < $1.key }) {
+                open += 1
+                gateway.restore(messages, into: group) { _ in answered() }
+            }
+            answered()
+        }
+    }
+
+    /// The queues that a stored message reaches through a binding's destination.
+    private func targetQueues(of message: Bytes) -> [GroupID] {
+        let (topology, vhost) = (gateway.node.topology, exchange.vhost)
+        switch destination {
+        case .queue(let name):
+            var queues = topology.queue(name, vhost: vhost).map { [$0.group] } ?? []
+            guard gateway.metadataWork.filters.concerns(queues, gateway) else { return queues }
+            _ = gateway.metadataWork.filters.apply(to: &queues, from: nil, logger: gateway.logger) {
+                SelectorFields(message.withUnsafeBytes { try? MessageView($0).routingProperties } ?? BasicProperties())
+            }
+            return queues
+        case .exchange(let name):
+            return message.withUnsafeBytes { bytes in
+                guard let envelope = try? MessageView(bytes), let properties = envelope.routingProperties else {
+                    return []
+                }
+                let key = Bytes(copying: envelope.routingKey)
+                return gateway.routeInternally(to: name, in: vhost, key: key) { properties }?.queues ?? []
+            }
+        }
+    }
+}

@@ -1,0 +1,62 @@
+import AMQP
+import Logging
+import Messages
+import Primitives
+import QuorumQueue
+import Topology
+
+/// Decides whether a publisher's current message, which has reached a delayed exchange, goes to the delay queue.
+struct DelayedPublish {
+    enum Decision {
+        case notDelayed
+        /// A lagging metadata replica may lack a binding, whose queue should have the message at once.
+        case awaitMetadata
+        case createDelayQueue
+        case delayed(DelayedCopy, targets: [GroupID])
+    }
+
+    private let publisher: Publisher
+    private let routing: Routing
+    private let route: DelayedRoute
+
+    init?(_ publisher: Publisher, _ routing: Routing, _ extraKeys: [Bytes], _ properties: () -> BasicProperties?) {
+        let id = publisher.publish.options.isLinked ? nil : publisher.publish.options.publishingID
+        let route = DelayedRoute(routing, id: id, on: publisher.gateway) { exchange, decisions in
+            let key = publisher.head.withParts { _, key, _ in Bytes(copying: key) }
+            return publisher.gateway.routeInternally(
+                to: exchange, in: publisher.connection.vhost, key: key, otherKeys: extraKeys, keeping: decisions,
+                properties: { properties() ?? BasicProperties() })
+        }
+        guard let route else { return nil }
+        (self.publisher, self.routing, self.route) = (publisher, routing, route)
+    }
+
+    /// - Parameter isLast: the message is not routed again, even if it has no target.
+    func decide(isLast: Bool) -> Decision {
+        guard publisher.publish.options.delay != nil else { return .notDelayed }
+        let (topology, vhost) = (publisher.gateway.node.topology, publisher.connection.vhost)
+        let isReturned = publisher.publish.mandatory && routing.queues.isEmpty && routing.bridgeSubscribers != .present
+        func keepsReturned(_ exchange: String) -> Bool {
+            topology.exchange(exchange, vhost: vhost)?.arguments["x-delayed-keep-returned"]?.flag != false
+        }
+        guard !isReturned || route.exchanges.contains(where: keepsReturned) else { return .notDelayed }
+        guard isLast || !routing.queues.isEmpty else { return .awaitMetadata }
+        guard let queue = topology.queue(QueueRecord.delayQueueName, vhost: vhost) else { return .createDelayQueue }
+        if isReturned { logKeptReturn(by: route.exchanges[0], in: vhost) }
+        return .delayed(
+            DelayedCopy(for: queue.group, route, isAlsoReturned: isReturned),
+            targets: routing.queues.filter { !route.streams.contains($0) } + [queue.group])
+    }
+
+    /// Logs the first message of a delayed exchange that is both returned and kept. A publisher that repeats returned
+    /// messages duplicates them.
+    private func logKeptReturn(by exchange: String, in vhost: String) {
+        guard publisher.gateway.connectionCount.isFirstKeptReturn(by: exchange, in: vhost) else { return }
+        publisher.gateway.logger.warning(
+            """
+            a returned message is kept for queues that are bound later, so publishing it again duplicates it; \
+            to keep none, delete the exchange and declare it with x-delayed-keep-returned: false
+            """,
+            metadata: ["exchange": "\(exchange)", "vhost": "\(vhost)"])
+    }
+}

@@ -1,0 +1,51 @@
+import Primitives
+
+/// The publishers of an event loop that wait for their turn or for memory, in order.
+final class PausedPublishers {
+    /// The time before paused publishers are resumed, in which the loop polls its sockets.
+    private static let turnPause = Interval.microseconds(200)
+
+    private unowned let gateway: GatewayLoop
+    private var publishers: [Publisher] = []
+    private var isResumptionScheduled = false
+
+    init(_ gateway: GatewayLoop) { self.gateway = gateway }
+
+    func append(_ publisher: Publisher) {
+        publishers.append(publisher)
+        gateway.askForFlush()
+    }
+
+    /// Ends a turn: renews the budget, and arranges the next turn of paused publishers that can continue.
+    func endTurn() {
+        gateway.flushing.turn.renew()
+        gateway.largeBodies.unflushed = 0
+        guard !publishers.isEmpty, !isResumptionScheduled else { return }
+        let paused = publishers.filter(\.isWaiting)
+        publishers = paused
+        guard paused.contains(where: { $0.mayContinue() }) else { return }
+        isResumptionScheduled = true
+        // The pause begins after the rest of this flush, which may take longer than the pause itself.
+        gateway.node.schedule(after: .zero) { [gateway] in
+            gateway.node.schedule(after: Self.turnPause) { gateway.pausedPublishers.resume() }
+        }
+    }
+
+    /// Publishers take turns: one that pauses again goes behind those that were not reached.
+    private func resume() {
+        isResumptionScheduled = false
+        gateway.flushing.turn.renew()
+        let paused = publishers
+        publishers = []
+        var skipped: [Publisher] = []
+        for publisher in paused where publisher.isWaiting {
+            if gateway.flushing.turn.isSpent || !publisher.mayContinue() {
+                skipped.append(publisher)
+            } else {
+                publisher.resume()
+            }
+        }
+        publishers.insert(contentsOf: skipped, at: 0)
+        gateway.askForFlush()
+    }
+}

@@ -1,0 +1,161 @@
+import NodeTypes
+import Primitives
+import QueueClient
+package import Topology
+
+/// An event loop's handles of the queues that its clients use. Keeps each handle's queue client pointed at the queue's
+/// leader, and drops idle handles.
+package final class QueueHandles {
+    private unowned let gateway: GatewayLoop
+    private(set) var byGroup: [GroupID: QueueHandle] = [:]
+    private var spareEvents: [QueueClientEvent] = []
+
+    init(_ gateway: GatewayLoop) { self.gateway = gateway }
+
+    private var node: any BrokerNode { gateway.node }
+
+    /// In a deterministic order.
+    private var sorted: [QueueHandle] { byGroup.values.sorted { $0.group < $1.group } }
+
+    /// Returns this event loop's handle for a queue, and creates it on first use.
+    func handle(for group: GroupID) -> QueueHandle {
+        if let known = byGroup[group] { return known }
+        let handle = QueueHandle(group: group, gateway: gateway, generation: gateway.nextClientGeneration())
+        byGroup[group] = handle
+        node.wakeQueue(group)
+        let (leader, term) = node.leader(of: group)
+        handle.client.leaderChanged(to: leader, term: term)
+        return handle
+    }
+
+    /// Redirects the queue client to a reachable member if its leader is unreachable. A node without a replica of the
+    /// queue is notified neither of a new leader nor of the old leader's return, so it must ask a member.
+    private func redirectIfLeaderIsDown(_ handle: QueueHandle) {
+        guard handle.client.needsRedirect(isUp: node.isUp) else { return }
+        node.wakeQueue(handle.group)
+        let (member, _) = node.leader(of: handle.group)
+        if let member, node.isUp(member) { handle.client.redirect(to: member) }
+    }
+
+    /// Redirects the queue client to a member that may know the leader. Used on nodes without a replica of the queue.
+    private func redirect(_ handle: QueueHandle, to member: NodeID?) {
+        guard let member, handle.client.needsRedirect(isUp: node.isUp) else { return }
+        handle.client.redirect(to: member)
+    }
+
+    func forget(_ handle: QueueHandle) {
+        guard byGroup[handle.group] === handle else { return }
+        handle.noteUnanswered()
+        byGroup[handle.group] = nil
+    }
+
+    /// Returns a queue's handle for requests made outside a client's channel; nil if the queue was deleted.
+    func existing(_ group: GroupID) -> QueueHandle? {
+        node.topology.queue(group: group).map { _ in handle(for: group) }
+    }
+
+    /// Asks a queue's leader for its numbers of messages and consumers.
+    ///
+    /// - Parameter asDemand: counts only the consumers of priority 0 or more that can take a message. Such a request
+    ///   writes nothing to the log and does not keep the queue from expiring. It requires the feature `links`.
+    package func counts(of record: QueueRecord, asDemand: Bool = false, _ answer: @escaping (CountsAnswer) -> Void) {
+        guard let handle = existing(record.group) else { return answer(.queueGone) }
+        handle.requestCounts(deadline: gateway.now + BrokerConfiguration.countsTimeout, isDemand: asDemand, answer)
+    }
+
+    /// Runs `action` once the queue responds, so that a command is not left pending after its caller stops waiting.
+    func whenAnswered(
+        by record: QueueRecord, while isAwaited: @escaping () -> Bool, _ action: @escaping () -> Void
+    ) {
+        counts(of: record) { [gateway] answer in
+            guard isAwaited() else { return }
+            if answer == .timeout {
+                gateway.queues.whenAnswered(by: record, while: isAwaited, action)
+            } else {
+                action()
+            }
+        }
+    }
+
+    /// Returns the reachable member of a queue that follows `last` in a cycle, or `last` if there is no other.
+    private func nextMember(of group: GroupID, after last: NodeID) -> NodeID {
+        guard !gateway.planted(.guessesLeader) else { return last }
+        let members = node.topology.queue(group: group)?.members ?? []
+        let reachable = members.filter { $0 == node.nodeID || node.isUp($0) && node.isLinked($0) }
+        return reachable.first { $0 > last } ?? reachable.first ?? last
+    }
+
+    /// Whether enough of a queue's voters are up for it to have a leader. A leader may reach more than this node does.
+    func hasLiveMajority(_ group: GroupID) -> Bool {
+        if let handle = byGroup[group], handle.client.isAttached, let leader = handle.client.leader,
+            leader != node.nodeID, node.isUp(leader)
+        {
+            return true
+        }
+        let voters = node.topology.queue(group: group)?.holders ?? []
+        return 2 * voters.count(where: node.isUp) > voters.count
+    }
+
+    // MARK: Events from the node
+
+    func leaderChanged(_ group: GroupID, node: NodeID?, term: Term) {
+        guard let handle = byGroup[group] else { return }
+        handle.client.leaderChanged(to: node, term: term)
+        if term == .zero { redirect(handle, to: node) }
+        handle.markDirty()
+    }
+
+    func receive(_ message: LeaderMessage, group: GroupID, from node: NodeID) {
+        guard let handle = byGroup[group] else { return }
+        var events: [QueueClientEvent] = []
+        swap(&events, &spareEvents)
+        handle.client.receive(message, from: node, into: &events)
+        for event in events { handle.handle(event) }
+        events.removeAll(keepingCapacity: true)
+        swap(&events, &spareEvents)
+        handle.unblockPublishers()
+        handle.markDirty()
+    }
+
+    func nodeUp(_ node: NodeID) {
+        for handle in sorted {
+            handle.client.nodeUp(node)
+            handle.reviewOwner()
+            redirectIfLeaderIsDown(handle)
+            handle.markDirty()
+        }
+    }
+
+    func peerLinkReset(_ node: NodeID) {
+        for handle in sorted {
+            handle.client.peerLinkReset(node)
+            redirectIfLeaderIsDown(handle)
+            handle.markDirty()
+        }
+    }
+
+    func tick(now: Instant) {
+        var idle: [QueueHandle] = []
+        let due = byGroup.values.filter {
+            $0.hasCountRequests || $0.client.needsTick || $0.client.isIdle || !$0.waiters.isEmpty
+                || $0.ownerWatch?.spool != nil || $0.client.awaitsLeader != ($0.leaderlessSince != nil)
+        }
+        for handle in due.sorted(by: { $0.group < $1.group }) {
+            handle.leaderlessSince = handle.client.awaitsLeader ? handle.leaderlessSince ?? now : nil
+            if handle.hasCountRequests { handle.expireCounts(now: now) }
+            handle.checkWaiters(now: now)
+            handle.reviewOwner()
+            if handle.client.needsTick {
+                handle.client.tick(now: now) { [group = handle.group] in nextMember(of: group, after: $0) }
+                if handle.client.leader == nil { node.expediteElection(of: handle.group) }
+                redirectIfLeaderIsDown(handle)
+                handle.markDirty()
+            } else if handle.client.isIdle {
+                idle.append(handle)
+            }
+        }
+        // An operation that waited for another queue's counts may have started to use an idle handle.
+        // A handle that is held up stays, so that `Flushing.heldUp` never lists a queue twice.
+        for handle in idle where handle.client.isIdle && !handle.isHeldUp { forget(handle) }
+    }
+}
