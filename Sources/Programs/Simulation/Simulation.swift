@@ -1,11 +1,7 @@
 import LogStore
 import Primitives
 import Replication
-
-private struct LeaderHunt {
-    var leadersLeft: UInt64 = 0
-    var next = Instant.zero
-}
+import Topology
 
 /// One run of a virtual cluster of 3 to 31 nodes. It runs the production code under load and faults, on a virtual
 /// clock, network and disks, and checks the invariants after every step.
@@ -18,26 +14,25 @@ package final class Simulation {
     private(set) var clocks: WallClocks!
     private(set) var network: VirtualNetwork!
     private(set) var cluster: VirtualCluster!
-    private(set) var checker: Checker!
+    private(set) lazy var raftChecker = RaftChecker(self)
+    private(set) lazy var queueChecker = QueueChecker(self)
+    private(set) lazy var metadataChecker = MetadataChecker(self)
+    private(set) lazy var faults = FaultInjector(self)
+    private(set) lazy var directories = DirectoryFaults(self)
+    private(set) lazy var incarnations = Incarnations(self)
     var trace: Trace
     var random: SeededRandom
     private var volumes: [Volume] = []
-    var strays = StrayDisks()
     /// The process of each node; nil while the node is down.
     private var running: [SimulatedProcess?] = []
     private(set) var failure: SimulationFailure?
     var totals = EventTotals()
     var coverage = Coverage()
-    /// The only node whose disk may currently be damaged, unmounted, lost or rolled back.
-    var damagedNode = NodeID(1)
     /// The end of each node's latest fault.
     private var disturbances: [NodeID: Instant] = [:]
     private(set) var rounds: MetadataRounds!
-    private(set) var freshQueues: FreshQueues!
     /// The nodes that must not restart yet.
     var keptDown: Set<NodeID> = []
-    /// No fault begins before this moment.
-    var faultsPausedUntil = Instant.zero
     private(set) var reconnectingClients: [ReconnectingClient] = []
     /// The optional workloads, each nil unless the run's options ask for it.
     private(set) var streams: StreamWorkload?
@@ -46,9 +41,6 @@ package final class Simulation {
     private(set) var transactions: TransactionWorkload?
     private(set) var applications: Applications?
     private(set) lazy var refusals = RefusalCheck(self)
-    /// The queues that cannot recover from the loss of a majority. An operator deletes them.
-    var abandoned: Set<GroupID> = []
-    private var hunt = LeaderHunt()
     var hasFaults = true
     /// Whether clients have stopped publishing, and only consume.
     var isDraining = false
@@ -69,9 +61,7 @@ package final class Simulation {
         self.random = random
         cluster = VirtualCluster(self)
         network = VirtualNetwork(self, size: plan.nodes, random: SeededRandom(seed: self.random.next()))
-        checker = Checker(self)
         rounds = MetadataRounds(self)
-        freshQueues = FreshQueues(self)
         if options.hasStreams { streams = StreamWorkload(self) }
         if options.hasShovels { shovels = LinkWorkload(self) }
         if options.hasMQTT { mqtt = MQTTWorkload(self) }
@@ -84,12 +74,15 @@ package final class Simulation {
             running.append(nil)
         }
         clocks = WallClocks(scheduler, nodes: plan.nodes, random: &self.random)
-        damagedNode = anyNode
-        if plan.clocks.mayBeSlow { for node in nodes where self.random.oneIn(2) { slowClock(of: node) } }
+        faults.damagedNode = anyNode
+        if plan.clocks.mayBeSlow { for node in nodes where self.random.oneIn(2) { directories.slowClock(of: node) } }
     }
 
     var now: Instant { scheduler.now }
     var plant: PlantedBug? { options.plant }
+    /// The newest committed metadata.
+    var topology: Topology { metadataChecker.topology }
+    var health: ClusterHealth { ClusterHealth(simulation: self) }
     var processes: [SimulatedProcess] { running.compactMap { $0 } }
     var nodes: [NodeID] { cluster.nodes }
     var isHalfway: Bool { now - Simulation.start >= options.duration / 2 }
@@ -122,7 +115,7 @@ package final class Simulation {
 
     /// Whether no node has had a fault for three seconds, and all are connected.
     var isUndisturbed: Bool {
-        let since = Instant(nanoseconds: now.nanoseconds - min(now.nanoseconds, Interval.seconds(3).nanoseconds))
+        let since = ago(.seconds(3))
         return processes.count == size
             && processes.allSatisfy { process in
                 isCalm(process, since: since)
@@ -149,11 +142,11 @@ package final class Simulation {
 
     func start(_ node: NodeID) {
         guard process(node) == nil, !keptDown.contains(node) else { return }
-        guard !isTooSoon(node) else {
+        guard !incarnations.isTooSoon(node) else {
             return scheduler.after(.milliseconds(20)) { [unowned self] in start(node) }
         }
         guard let (log, store, entropy) = open(node) else { return }
-        checker.recovered(node, store)
+        raftChecker.recovered(node, store)
         guard failure == nil else { return log.close() }
         var recovered = store
         if plant == .lostRecordsVote { recovered.forgetLoss() }
@@ -163,7 +156,7 @@ package final class Simulation {
             random: entropy)
         running[Int(node.rawValue) - 1] = process
         trace.note(node, "start", UInt64(recovered.incarnation.rawValue), UInt64(recovered.report.records))
-        checker.restored(process)
+        raftChecker.restored(process)
         if let owner = process.shard.stores.nodeOfLocalStore, owner != node {
             fail("store owner", "\(node) is refused its own disk, which is recorded as belonging to \(owner)")
         }
@@ -182,10 +175,10 @@ package final class Simulation {
             DiskDamage(self, on: node).plantBeforeStart()
             defer { disk.skipsEqualWrites = false }
             let (log, recovered) = try NodeLog.open(
-                disk: disk, configuration: configuration, firstIncarnation: firstIncarnation(of: node),
+                disk: disk, configuration: configuration, firstIncarnation: incarnations.firstIncarnation(of: node),
                 randomness: &entropy)
             count(recovered)
-            opened(node, recovered)
+            incarnations.opened(node, recovered)
             return (log, recovered, entropy)
         } catch {
             // After an I/O error or on a full disk, the start may fail. Any other error is a bug of recovery.
@@ -229,15 +222,15 @@ package final class Simulation {
         process.crash()
         if isMachine { losePowerOfDisk(node) }
         DiskDamage(self, on: node).loseRecords()
-        if plan.disks.copies != nil && random.oneIn(2) { copyDisk(of: process) }
+        if plan.disks.copies != nil && random.oneIn(2) { directories.copyDisk(of: process) }
     }
 
     /// Replaces the disk of a stopped node, and returns the old disk.
     func exchange(_ next: Volume, on node: NodeID) -> Volume {
         let old = volume(of: node)
         volumes[Int(node.rawValue) - 1] = next
-        strays.outdated.remove(node)
-        if let store = old.store { checker.unmounted(store) }
+        directories.outdated.remove(node)
+        if let store = old.store { metadataChecker.unmounted(store) }
         if !hasFaults { next.disk.recover() }
         return old
     }
@@ -251,28 +244,6 @@ package final class Simulation {
         let loss = disk(of: node).crash(&random)
         if loss.sectors > 0 { coverage.add(.unsyncedSectors) }
         if loss.directoryChanges > 0 { coverage.add(.directoryChanges) }
-    }
-
-    /// May inject a fault at a leader's election or first commit, when mistakes about terms are most likely to show.
-    func leaderAdvanced(_ process: SimulatedProcess, isFirstCommit: Bool) {
-        if plant == .changeBeforeBarrier && !isFirstCommit { removeAnyMember(at: process) }
-        guard hasFaults, now >= faultsPausedUntil, plan.newLeaderFaultOdds > 0 else { return }
-        if hunt.leadersLeft == 0 {
-            guard now >= hunt.next, random.oneIn(plan.newLeaderFaultOdds) else { return }
-            // Several leaders in a row get a fault, and then the cluster has time to recover.
-            hunt.leadersLeft = 1 + random.next(below: plan.divergesLogs ? 12 : 6)
-        }
-        // Muting new leaders makes logs diverge. Killing one at its first commit tests that the commit survives.
-        guard random.oneIn(2) || (plan.divergesLogs && isFirstCommit) else { return }
-        hunt.leadersLeft -= 1
-        if hunt.leadersLeft == 0 { hunt.next = now + Interval(nanoseconds: random.next(below: 6_000_000_000)) }
-        if !isFirstCommit && (plan.divergesLogs || random.oneIn(2)) { return mute(process.node) }
-        let spread: UInt64 = plan.divergesLogs ? 8 : isFirstCommit ? 12 : 18
-        let wait = Interval(nanoseconds: random.next(below: 1 << (8 + random.next(below: spread))))
-        scheduler.after(wait) { [unowned self] in
-            guard hasFaults, process.isAlive else { return }
-            if isFirstCommit { crash(process.node, isMachine: random.oneIn(2)) } else { hit(process.node) }
-        }
     }
 
     // MARK: The run
@@ -296,20 +267,21 @@ package final class Simulation {
         if let scenario = options.scenario {
             Script(simulation: self).run(scenario)
         } else if options.leaderKills > 0 {
-            killLeaders()
+            LeaderKills(simulation: self).run()
         } else {
-            scheduler.after(.milliseconds(1_500)) { [unowned self] in beginFaults() }
+            scheduler.after(.milliseconds(1_500)) { [unowned self] in faults.begin() }
         }
         if let role = options.operatorRole { RunbookOperator(self, role).run() }
         advance(to: max(end, now))
-        if failure == nil { finish() }
+        if failure == nil { FinalPhase(simulation: self).run() }
         let simulated = now - Simulation.start
-        for volume in volumes + strays.volumes { count(volume.disk) }
+        for volume in volumes + directories.volumes { count(volume.disk) }
         let result = SimulationResult(
             seed: options.seed, nodes: size, queues: plan.queues, hash: trace.hash, operations: totals.operations,
             elections: totals.elections, crashes: totals.crashes, snapshotsTaken: totals.snapshotsTaken,
             snapshotsInstalled: totals.snapshotsInstalled, segmentsRetired: totals.segmentsRetired,
-            repairs: totals.repairs, confirmed: checker.confirmedCount, events: scheduler.count, simulated: simulated,
+            repairs: totals.repairs, confirmed: queueChecker.confirmedCount, events: scheduler.count,
+            simulated: simulated,
             coverage: coverage,
             failure: failure)
         for process in processes { process.crash() }
@@ -326,9 +298,56 @@ package final class Simulation {
     }
 
     private func compare() {
-        checker.compareStates()
+        StateComparison(simulation: self).run()
         cluster.status.check(self)
         // A comparison visits every replica.
         scheduler.after(.milliseconds(500 + 5 * UInt64(plan.load.idleQueues))) { [unowned self] in compare() }
     }
+
+    // MARK: Time and chance
+
+    /// The time `interval` before now, or zero.
+    func ago(_ interval: Interval) -> Instant {
+        Instant(nanoseconds: now.nanoseconds - min(now.nanoseconds, interval.nanoseconds))
+    }
+
+    /// Advances time until `problem` returns nil, and fails the run if that takes longer than `limit`.
+    func reach(_ aim: String, invariant: String = "liveness", within limit: Interval, _ problem: () -> String?) {
+        let deadline = now + limit
+        while failure == nil {
+            guard let found = problem() else { return }
+            if now >= deadline { return fail(invariant, "\(aim): \(found)") }
+            advance(
+                to: min(
+                    deadline, now + .milliseconds(20 * plan.layout.pollingFactor + UInt64(plan.load.idleQueues / 10))))
+        }
+    }
+
+    /// Calls `action` when the condition holds or `limit` has passed, and passes whether it holds.
+    func wait(
+        for limit: Interval, step: Interval = .milliseconds(1), until isMet: @escaping () -> Bool,
+        then action: @escaping (_ isMet: Bool) -> Void
+    ) { wait(until: now + limit, step, isMet, action) }
+
+    private func wait(
+        until deadline: Instant, _ step: Interval, _ isMet: @escaping () -> Bool, _ action: @escaping (Bool) -> Void
+    ) {
+        let isThere = isMet()
+        guard !isThere && now < deadline else { return action(isThere) }
+        scheduler.after(step) { [unowned self] in wait(until: deadline, step, isMet, action) }
+    }
+
+    /// A random node. In a large cluster, the members of busy groups are chosen more often than the idle nodes.
+    var anyNode: NodeID {
+        if plan.layout.isLarge, random.oneIn(2), let node = pick(cluster.busyNodes) { return node }
+        return NodeID(UInt16(1 + random.next(below: UInt64(size))))
+    }
+
+    /// Returns a random duration between `low` and `high`, biased towards short ones.
+    func some(_ low: Interval, _ high: Interval) -> Interval {
+        let span = high.nanoseconds - low.nanoseconds
+        return low + Interval(nanoseconds: min(random.next(below: span), random.next(below: span)))
+    }
+
+    func pick<T>(_ choice: [T]) -> T? { random.element(of: choice) }
 }

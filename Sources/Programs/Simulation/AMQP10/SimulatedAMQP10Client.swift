@@ -120,7 +120,7 @@ final class SimulatedAMQP10Client: SimulatedConnectionClient {
         }
         if settlement != .discard && random.oneIn(3) {
             // A node's own clock may be far ahead of the queue's, and the message must return before the run ends.
-            let time = (simulation.checker.models[queue.group]?.time ?? 0) + random.next(below: 600)
+            let time = (simulation.queueChecker.models[queue.group]?.time ?? 0) + random.next(below: 600)
             annotations.append(.init(.symbol("x-opt-delivery-time"), .timestamp(Int64(time))))
         }
         return .modified(

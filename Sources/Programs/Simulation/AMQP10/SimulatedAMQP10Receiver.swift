@@ -43,13 +43,13 @@ final class SimulatedAMQP10Receiver {
         if link.state == .detaching { return "detach" }
         if isDraining { return "a drain" }
         // A link attaches by name, so its queue may be the successor of the one that its node knew before.
-        let checker: Checker = simulation.checker
+        let checker = simulation.queueChecker
         let attached = checker.topology.queue(queue.name, vhost: queue.vhost).flatMap { checker.models[$0.group] }
         let isKnown = (attached ?? model)?.hasCredit(consumerNamed: name) ?? true
         return link.credit == 0 || isKnown ? nil : "a flow, whose credit the queue does not have"
     }
 
-    private var model: QueueModel? { simulation.checker.models[queue.group] }
+    private var model: QueueModel? { simulation.queueChecker.models[queue.group] }
 
     func attach() {
         var request = Performative.Attach.receiver(
@@ -84,7 +84,7 @@ final class SimulatedAMQP10Receiver {
         if isDraining { hasReplacedDrain = true }
         if credit < link.credit { simulation.coverage.add(.amqp10LoweredCredit) }
         if drains && (drainStart == nil || !hasReplacedDrain) {
-            drainStart = simulation.checker.applied(of: queue.group)
+            drainStart = simulation.queueChecker.applied(of: queue.group)
         }
         isDraining = drains
         simulation.trace.log("\(name) of \(queue.name) grants \(credit)\(drains ? " and drains" : "")")
@@ -105,7 +105,7 @@ final class SimulatedAMQP10Receiver {
         simulation.coverage.add(.amqp10Delivery)
         if link?.credit == 0 { isDraining = false }
         guard let mark = message.annotations.first(where: { $0.key == .symbol(Self.mark) }) else {
-            guard let model, let number = simulation.checker.message(stamp, in: queue.group, takesLetters: false),
+            guard let model, let number = simulation.queueChecker.message(stamp, in: queue.group, takesLetters: false),
                 !model.credit.unmarked.contains(.init(tag: name, message: number))
             else { return }
             return simulation.fail("annotations", "\(name) got message \(number) without its annotation")

@@ -56,7 +56,7 @@ final class Applications {
         }
     }
 
-    func beginFaults() { simulation.chain(.seconds(10)) { [unowned self] in silenceSubscriber() } }
+    func beginFaults() { simulation.faults.chain(.seconds(10)) { [unowned self] in silenceSubscriber() } }
 
     func finish() {
         guard !isIdle else { return }
@@ -138,12 +138,10 @@ final class Applications {
             let writer = random.element(of: simulation.nodes.filter { $0 != silent })
         else { return }
         let directions = simulation.nodes.filter { $0 != silent }.flatMap { [(silent, $0), ($0, silent)] }
-        simulation.cut(directions, for: .milliseconds(4_000 + random.next(below: 2_000)))
+        simulation.faults.cut(directions, for: .milliseconds(4_000 + random.next(below: 2_000)))
         guard random.oneIn(2) else { return }
         simulation.scheduler.after(.milliseconds(3_900)) { [unowned simulation] in
-            if simulation.hasFaults && simulation.now >= simulation.faultsPausedUntil {
-                simulation.crash(writer, isMachine: false)
-            }
+            if simulation.faults.isActive { simulation.crash(writer, isMachine: false) }
         }
     }
 }

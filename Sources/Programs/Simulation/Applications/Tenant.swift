@@ -22,7 +22,7 @@ final class Tenant {
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
-    var topology: Topology { simulation.checker.topology }
+    var topology: Topology { simulation.topology }
     var isDeclared: Bool { declaredAt != nil }
 
     func queue(_ name: String) -> QueueRecord? { topology.queue(name, vhost: Self.vhost) }

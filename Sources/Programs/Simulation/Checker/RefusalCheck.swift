@@ -4,7 +4,7 @@ import Replication
 import Topology
 
 /// Checks that every refused publish and every failed commit has a cause that the manual names.
-final class RefusalCheck {
+final class RefusalCheck: SimulationComponent {
     static let invariant = "refusals have a cause"
 
     /// A publish, and what its node knew at that time.
@@ -17,11 +17,11 @@ final class RefusalCheck {
         let hadLease: Bool
     }
 
-    private unowned let simulation: Simulation
+    unowned let simulation: Simulation
     private var attempts: [UInt64: Attempt] = [:]
     /// The committed metadata changes that add or remove a route.
     private var changes: [(index: LogIndex, change: TopologyChange)] = []
-    private var checker: Checker { simulation.checker }
+    private var checker: QueueChecker { queueChecker }
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
@@ -37,7 +37,7 @@ final class RefusalCheck {
     func sent(_ message: OutgoingMessage, in vhost: String = "/", through process: SimulatedProcess) {
         guard attempts[message.stamp.message] == nil else { return }
         attempts[message.stamp.message] = Attempt(
-            message: message, vhost: vhost, time: simulation.now, known: process.broker.oldestApplied,
+            message: message, vhost: vhost, time: now, known: process.broker.oldestApplied,
             hadLease: hasLease(process))
     }
 
@@ -46,7 +46,7 @@ final class RefusalCheck {
     /// - Parameter isLeaving: whether the client has begun to close its channel.
     func refused(_ messages: [UInt64], by process: SimulatedProcess, isLeaving: Bool) {
         // A queue's refusal may be lost with a majority of the disks.
-        guard !simulation.plan.disks.losesEntries else { return }
+        guard !plan.disks.losesEntries else { return }
         simulation.coverage.add(.refusedPublish)
         let attempts = messages.compactMap { self.attempts[$0] }
         // A node in a minority holds the messages back, and refuses them if their client leaves.
@@ -56,7 +56,7 @@ final class RefusalCheck {
         // A node verifies its metadata before it returns a message as unroutable, and a fault can prevent that.
         if attempts.contains(where: { $0.message.mayBeUnroutable && wasDisturbed($0) }) { return }
         let routes = attempts.map { "'\($0.message.exchange)' with '\($0.message.routingKey)' at \($0.known)" }
-        simulation.fail(Self.invariant, "\(process.node) refused \(messages), published to \(routes)")
+        fail(Self.invariant, "\(process.node) refused \(messages), published to \(routes)")
     }
 
     /// Whether a queue that the message was published to has refused it, or is gone.
@@ -79,10 +79,8 @@ final class RefusalCheck {
     private func mayHaveMetMinority(_ attempt: Attempt, _ process: SimulatedProcess) -> Bool {
         guard attempt.hadLease, hasLease(process), simulation.isCalm(process, since: attempt.time) else { return true }
         // Earlier releases have no leases, and the message may also have waited behind others.
-        let voters = simulation.cluster.metadataVoters
-        let reached = voters.count {
-            $0 == process.node || simulation.network.isCalm($0, process.node, since: attempt.time)
-        }
+        let voters = cluster.metadataVoters
+        let reached = voters.count { $0 == process.node || network.isCalm($0, process.node, since: attempt.time) }
         return reached <= voters.count / 2
     }
 

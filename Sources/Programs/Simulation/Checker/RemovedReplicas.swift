@@ -4,25 +4,26 @@ import Replication
 /// Tracks removed replicas whose last messages are still waiting for the sync of the removal record.
 struct RemovedReplicas {
     private struct Removal {
-        var instance: Checker.ReplicaInstance
+        var instance: RaftChecker.ReplicaInstance
         var ticket: UInt64
         /// When the removal record became durable.
         var ended: Instant?
     }
 
     /// The last removed replica of each group in each data directory.
-    private var removals: [Checker.StoredReplica: Removal] = [:]
+    private var removals: [RaftChecker.StoredReplica: Removal] = [:]
     /// The replicas whose removal record is not durable yet.
-    private var open: [Checker.StoredReplica] = []
+    private var open: [RaftChecker.StoredReplica] = []
 
     /// - Parameter ticket: identifies the batch of log records that contains the removal.
-    mutating func gaveUp(_ instance: Checker.ReplicaInstance, _ replica: Checker.StoredReplica, ticket: UInt64) {
+    mutating func gaveUp(_ instance: RaftChecker.ReplicaInstance, _ replica: RaftChecker.StoredReplica, ticket: UInt64)
+    {
         removals[replica] = Removal(instance: instance, ticket: ticket)
         open.append(replica)
     }
 
     /// Returns the removed replica to which an outgoing message belongs, or nil if it is the current replica's.
-    func speaker(_ replica: Checker.StoredReplica, at now: Instant) -> Checker.ReplicaInstance? {
+    func speaker(_ replica: RaftChecker.StoredReplica, at now: Instant) -> RaftChecker.ReplicaInstance? {
         guard let removal = removals[replica] else { return nil }
         // The loop needs one pass to handle the sync, and no peer can know the successor that soon.
         return removal.ended.map { now - $0 < .milliseconds(1) } ?? true ? removal.instance : nil

@@ -16,8 +16,8 @@ struct StatusCheck {
         let now = simulation.now
         var wrong: [GroupID: Instant] = [:]
         defer { wrongSince = wrong }
-        for queue in simulation.checker.topology.groups
-        where !queue.isTransient && simulation.leader(of: queue.group) == nil {
+        for queue in simulation.topology.groups
+        where !queue.isTransient && simulation.cluster.leader(of: queue.group) == nil {
             let reporter = simulation.processes.first { process in
                 process.isAnnounced
                     && process.shard.topology.queue(group: queue.group).map(process.broker.state) == .running
@@ -26,10 +26,10 @@ struct StatusCheck {
             // The time counts only while the nodes that are up have no fault.
             let since = wrongSince[queue.group].flatMap { simulation.areLiveNodesCalm(since: $0) ? $0 : nil } ?? now
             wrong[queue.group] = since
-            guard now - since > Self.grace + simulation.idlePassTime else { continue }
+            guard now - since > Self.grace + simulation.health.idlePassTime else { continue }
             return simulation.fail(
                 Self.invariant,
-                "\(reporter.node) reports \(queue.name) as running; " + simulation.states(of: queue.group))
+                "\(reporter.node) reports \(queue.name) as running; " + simulation.health.states(of: queue.group))
         }
     }
 }

@@ -19,7 +19,7 @@ struct SurvivingReplicas {
     /// Every surviving log of each group, including those of replicas that cannot vote.
     private var groups: [GroupID: [RecoveredGroup]] = [:]
     /// The entries that any surviving disk holds.
-    private var entries: Set<Checker.EntryName> = []
+    private var entries: Set<RaftChecker.EntryName> = []
 
     /// Whether a surviving disk is an older copy, so that every group may have lost entries.
     private let hasOlderCopy: Bool
@@ -35,7 +35,7 @@ struct SurvivingReplicas {
             for group in contents.groups.map(\.recovered) {
                 groups[group.group, default: []].append(group)
                 for entry in group.retained + group.entries {
-                    entries.insert(Checker.EntryName(group: group.group, index: entry.index, term: entry.term))
+                    entries.insert(RaftChecker.EntryName(group: group.group, index: entry.index, term: entry.term))
                 }
                 guard let losses = GroupLosses(group, store: contents.storeID, lost: lost) else { continue }
                 replicas[group.group, default: []].append(SurvivingReplica(node: node, found: group, losses: losses))
@@ -49,7 +49,7 @@ struct SurvivingReplicas {
         hasOlderCopy || replicas[group]?.contains { $0.losses.quorumState != .goesOn } ?? (groups[group] == nil)
     }
 
-    func has(_ name: Checker.EntryName) -> Bool { entries.contains(name) }
+    func has(_ name: RaftChecker.EntryName) -> Bool { entries.contains(name) }
 
     /// The undamaged replica with the most up-to-date log. It has every committed entry that the others have.
     func longest(of group: GroupID) -> SurvivingReplica? {
@@ -67,7 +67,7 @@ struct SurvivingReplicas {
     }
 
     /// The number of committed entries in the longest log. If no replica can lead, any surviving log counts.
-    func count(of committed: [Checker.Committed], in group: GroupID) -> Int {
+    func count(of committed: [RaftChecker.Committed], in group: GroupID) -> Int {
         let logs = longestCopy(of: group).map { [$0] } ?? longest(of: group).map { [$0.found] } ?? groups[group] ?? []
         return logs.map { count(of: committed, in: $0) }.max() ?? 0
     }
@@ -82,7 +82,7 @@ struct SurvivingReplicas {
         return isRestoredCluster ? groups[group]?.max { end($0) < end($1) } : nil
     }
 
-    private func count(of committed: [Checker.Committed], in found: RecoveredGroup) -> Int {
+    private func count(of committed: [RaftChecker.Committed], in found: RecoveredGroup) -> Int {
         var count = min(Int(found.snapshot?.index.rawValue ?? 0), committed.count)
         for entry in found.usableEntries {
             guard count < committed.count, committed[count].term == entry.term else { break }

@@ -50,7 +50,7 @@ struct TakeoverCheck {
         else { return }
         let node = active.session.gateway.node
         guard entry.commands.contains(.gatewayDown(node)), let process = simulation.process(node),
-            process.shard.incarnation == active.session.incarnation, !simulation.checker.topology.isForgotten(node),
+            process.shard.incarnation == active.session.incarnation, !simulation.topology.isForgotten(node),
             givenUpAt[node].map({ $0 < process.startedAt }) ?? true
         else { return }
         simulation.fail("short pauses", "\(active) of \(entry.group) is suspended, although no node missed it for long")

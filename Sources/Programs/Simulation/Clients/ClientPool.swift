@@ -110,7 +110,7 @@ final class ClientPool {
         process.loop(after: Interval(nanoseconds: mean / 4 + random.next(below: mean * 3 / 2))) { [unowned self] in
             if simulation.isDraining {
                 drain()
-            } else if !simulation.plan.load.clientsRest || simulation.checker.confirmedCount == 0 {
+            } else if !simulation.plan.load.clientsRest || simulation.queueChecker.confirmedCount == 0 {
                 for _ in 0...random.next(below: simulation.plan.burst) { operate() }
             }
             scheduleOperation()
@@ -187,12 +187,12 @@ final class ClientPool {
     }
 
     func readCounts(of queue: QueueRecord) {
-        let since = simulation.checker.applied(of: queue.group)
+        let since = simulation.queueChecker.applied(of: queue.group)
         openCounts += 1
         process.broker.anyLoop().gateway.queues.counts(of: queue) { [unowned self] answer in
             openCounts -= 1
             guard case .counts(let counts) = answer else { return }
-            simulation.checker.read(queue.group, since: since, ready: counts.ready, held: counts.unacknowledged)
+            simulation.queueChecker.read(queue.group, since: since, ready: counts.ready, held: counts.unacknowledged)
         }
     }
 

@@ -3,8 +3,8 @@ import Primitives
 import Replication
 
 /// Corrupts the bytes on one node's disk, within the limits of its `FaultAtlas`.
-struct DiskDamage {
-    private let simulation: Simulation
+struct DiskDamage: SimulationComponent {
+    let simulation: Simulation
     private let node: NodeID
     private var disk: VirtualDisk { simulation.disk(of: node) }
 
@@ -17,10 +17,10 @@ struct DiskDamage {
 
     /// Silently damages one structure on the disk, chosen by the plan's weights.
     func damageAnything() {
-        let sum = simulation.plan.damageWeights.reduce(0, +)
-        var draw = simulation.random.next(below: max(sum, 1))
+        let sum = plan.damageWeights.reduce(0, +)
+        var draw = random.next(below: max(sum, 1))
         for (weight, damage) in zip(
-            simulation.plan.damageWeights, [damageFooter, damageHeader, damageIdentity, damageEntry, damageFrame])
+            plan.damageWeights, [damageFooter, damageHeader, damageIdentity, damageEntry, damageFrame])
         {
             guard draw >= weight else { return damage() }
             draw -= weight
@@ -29,9 +29,7 @@ struct DiskDamage {
 
     private func damageFooter() {
         let atlas = simulation.atlas(of: node)
-        guard let position = simulation.pick(atlas.footers), let footer = atlas.segments[position].footer else {
-            return
-        }
+        guard let position = pick(atlas.footers), let footer = atlas.segments[position].footer else { return }
         simulation.setAtlas(of: node) { $0.damageFooter(of: position) }
         harm(FaultAtlas.name(of: atlas.segments[position].number), footer)
     }
@@ -40,15 +38,15 @@ struct DiskDamage {
     private func damageHeader() {
         let atlas = simulation.atlas(of: node)
         let choice = atlas.segments.indices.filter { !atlas.segments[$0].isHeaderDamaged }
-        guard let position = simulation.pick(choice) else { return }
+        guard let position = pick(choice) else { return }
         simulation.setAtlas(of: node) { $0.damageHeader(of: position) }
-        let start = simulation.random.oneIn(2) ? 0 : 4_096
+        let start = random.oneIn(2) ? 0 : 4_096
         harm(FaultAtlas.name(of: atlas.segments[position].number), start..<start + 512)
     }
 
     /// Damages one of the two copies of the data directory's identity.
     private func damageIdentity() {
-        let start = simulation.random.oneIn(2) ? 0 : 4_096
+        let start = random.oneIn(2) ? 0 : 4_096
         guard let file = disk.find("store"), !simulation.volume(of: node).damagedIdentities.contains(file) else {
             return
         }
@@ -67,7 +65,7 @@ struct DiskDamage {
                 choice.append((location, site))
             }
         }
-        guard let (location, site) = simulation.pick(choice) else { return }
+        guard let (location, site) = pick(choice) else { return }
         simulation.setAtlas(of: node) { $0.damageFrame(site) }
         let start = Int(location.offset)
         harm(FaultAtlas.name(of: location.segment), start..<start + Int(location.length))
@@ -83,7 +81,7 @@ struct DiskDamage {
 
     private func damageFrame() {
         let atlas = simulation.atlas(of: node)
-        guard let site = simulation.pick(atlas.frames) else { return }
+        guard let site = pick(atlas.frames) else { return }
         simulation.setAtlas(of: node) { $0.damageFrame(site) }
         harm(FaultAtlas.name(of: atlas.segments[site.segment].number), atlas.range(of: site))
     }
@@ -92,17 +90,17 @@ struct DiskDamage {
     private func harm(_ name: String, _ range: Range<Int>) {
         guard let file = disk.find(name), range.upperBound <= disk.count(of: file) else { return }
         simulation.setVolume(of: node) { $0.isSuspect = true }
-        let start = range.lowerBound + Int(simulation.random.next(below: UInt64(range.count)))
-        let length = min(range.upperBound - start, 1 + Int(simulation.random.next(below: 2_048)))
-        let effect = simulation.plan.hasUnreadableSectors ? simulation.pick(Effect.allCases) ?? .flipped : .flipped
+        let start = range.lowerBound + Int(random.next(below: UInt64(range.count)))
+        let length = min(range.upperBound - start, 1 + Int(random.next(below: 2_048)))
+        let effect = plan.hasUnreadableSectors ? pick(Effect.allCases) ?? .flipped : .flipped
         simulation.trace.note(node, "damage", UInt64(file.number), UInt64(start))
         simulation.trace.log("\(node): \(effect) \(length) of \(name) at \(start)")
         switch effect {
         case .flipped:
             let byte = disk.contents(file, start..<start + 1)
-            disk.impose(byte.map { $0 ^ 1 << UInt8(simulation.random.next(below: 8)) }, on: file, at: start)
+            disk.impose(byte.map { $0 ^ 1 << UInt8(random.next(below: 8)) }, on: file, at: start)
         case .overwritten:
-            disk.impose((0..<length).map { _ in UInt8(simulation.random.next(below: 256)) }, on: file, at: start)
+            disk.impose((0..<length).map { _ in UInt8(random.next(below: 256)) }, on: file, at: start)
         case .unreadable: disk.makeUnreadable(file, start..<start + length)
         }
     }
@@ -121,7 +119,7 @@ struct DiskDamage {
     /// because a crash before that would make the damage look like a torn write.
     func misdirect(_ write: Misdirection, next: Range<Int>?) {
         let atlas = simulation.atlas(of: node)
-        guard node == simulation.damagedNode, let site = atlas.site(of: write.range.lowerBound, in: write.segment),
+        guard node == faults.damagedNode, let site = atlas.site(of: write.range.lowerBound, in: write.segment),
             atlas.mayDamage(site), disk.find(FaultAtlas.name(of: write.segment)) == write.file
         else { return }
         let bytes = disk.contents(write.file, write.range)
@@ -130,15 +128,15 @@ struct DiskDamage {
         disk.impose(write.before, on: write.file, at: write.range.lowerBound)
         simulation.coverage.add(.misdirectedWrite)
         simulation.trace.note(node, "misdirected", UInt64(write.segment), UInt64(write.range.lowerBound))
-        guard simulation.random.oneIn(2), let position = simulation.pick(simulation.atlas(of: node).sealed),
+        guard random.oneIn(2), let position = pick(simulation.atlas(of: node).sealed),
             let end = atlas.segments[position].frames.last?.range.upperBound, end - bytes.count >= 8_192,
             let file = disk.find(FaultAtlas.name(of: atlas.segments[position].number))
         else {
-            let shift = 512 * (1 + Int(simulation.random.next(below: 8)))
+            let shift = 512 * (1 + Int(random.next(below: 8)))
             return disk.impose(bytes, on: write.file, at: write.range.lowerBound + shift, except: next)
         }
         let slots = UInt64((end - bytes.count - 8_192) / 512 + 1)
-        let start = 8_192 + 512 * Int(simulation.random.next(below: slots))
+        let start = 8_192 + 512 * Int(random.next(below: slots))
         simulation.setAtlas(of: node) { $0.damageFrames(of: position, in: start..<start + bytes.count) }
         disk.impose(bytes, on: file, at: start)
     }
@@ -147,20 +145,19 @@ struct DiskDamage {
 
     /// Destroys a segment or its header, so that the lost records cannot be identified. This happens at most once.
     func loseRecords() {
-        guard simulation.options.losesRecords, simulation.plan.damage != nil, simulation.lostNode == nil,
-            simulation.hasFaults, node == simulation.damagedNode,
-            simulation.random.oneIn(8)
+        guard options.losesRecords, plan.damage != nil, simulation.lostNode == nil,
+            hasFaults, node == faults.damagedNode, random.oneIn(8)
         else { return }
         let atlas = simulation.atlas(of: node)
         let used = atlas.segments.filter { !$0.frames.isEmpty && disk.find(FaultAtlas.name(of: $0.number)) != nil }
-        guard let segment = simulation.pick(used) else { return }
+        guard let segment = pick(used) else { return }
         let name = FaultAtlas.name(of: segment.number)
         simulation.setVolume(of: node) {
             $0.hasLostRecords = true
             $0.isSuspect = true
         }
         simulation.trace.note(node, "loses records", UInt64(segment.number), 0)
-        guard let file = disk.find(name), simulation.random.oneIn(2) else { return disk.lose(name) }
+        guard let file = disk.find(name), random.oneIn(2) else { return disk.lose(name) }
         disk.impose([UInt8](repeating: 0xA5, count: 8_192), on: file, at: 0)
     }
 
@@ -168,9 +165,9 @@ struct DiskDamage {
 
     /// Prepares the disk for the planted bugs that act during recovery.
     func plantBeforeStart() {
-        disk.skipsEqualWrites = simulation.plant == .pageCacheTrusted
-        disk.skipsDirectorySyncs = simulation.plant == .directoryNotSynced
-        guard simulation.plant == .damageCut, let segment = simulation.atlas(of: node).segments.last,
+        disk.skipsEqualWrites = plant == .pageCacheTrusted
+        disk.skipsDirectorySyncs = plant == .directoryNotSynced
+        guard plant == .damageCut, let segment = simulation.atlas(of: node).segments.last,
             let bad = segment.frames.first(where: { $0.isDamaged }),
             let file = disk.find(FaultAtlas.name(of: segment.number))
         else { return }

@@ -3,24 +3,23 @@ import Replication
 import Topology
 
 /// Cuts one peer link, or two, or all but a ring. Every node must then confirm a publish or block its publisher.
-struct LastingCuts {
+struct LastingCuts: SimulationComponent {
     static let invariant = "nodes answer"
     private static let probeTime = Interval.seconds(5)
 
     let script: Script
-    private var simulation: Simulation { script.simulation }
+    var simulation: Simulation { script.simulation }
 
     func endureAny() throws {
-        guard simulation.failure == nil, simulation.options.leaderKills == 0, simulation.options.scenario == nil,
-            simulation.random.oneIn(simulation.size == 5 ? 1 : 3), simulation.lostNode == nil, simulation.canSpare([])
+        guard simulation.failure == nil, options.leaderKills == 0, options.scenario == nil,
+            random.oneIn(simulation.size == 5 ? 1 : 3), simulation.lostNode == nil, health.canSpare([])
         else { return }
         try endure(chooseLinks(), members: Array(shuffledNodes().prefix(3)))
     }
 
     /// Cuts node 4 off from the leader of a queue, with two cuts or with a ring.
     func endureSeveral() throws {
-        let cuts =
-            simulation.options.seed.isMultiple(of: 2) ? [(1, 4), (2, 5)] : [(1, 4), (4, 2), (2, 5), (5, 3), (3, 1)]
+        let cuts = options.seed.isMultiple(of: 2) ? [(1, 4), (2, 5)] : [(1, 4), (4, 2), (2, 5), (5, 3), (3, 1)]
         try endure(cuts.map { (NodeID(UInt16($0)), NodeID(UInt16($1))) }, members: [NodeID(1), NodeID(2), NodeID(5)])
     }
 
@@ -34,26 +33,23 @@ struct LastingCuts {
         simulation.coverage.add(links.count == 1 ? .lastingCut : .severalLastingCuts)
         try script.sleep(.seconds(2))
         if links.count == 1 {
-            let limit = .seconds(5) + simulation.idlePassTime
+            let limit = .seconds(5) + health.idlePassTime
             simulation.reach("all nodes serve while a link stays cut", within: limit) { unreachableLeader }
         }
         try probe(queue, mayBlock: links.count > 1)
-        try script.require(
-            simulation.processes.contains(where: \.isReady), invariant: Self.invariant, "no node is ready")
+        try script.require(processes.contains(where: \.isReady), invariant: Self.invariant, "no node is ready")
         for (a, b) in links {
-            simulation.network.heal(a, b)
-            simulation.network.heal(b, a)
+            network.heal(a, b)
+            network.heal(b, a)
         }
     }
 
-    private func shuffledNodes() -> [NodeID] {
-        simulation.nodes.map { (simulation.random.next(), $0) }.sorted(by: <).map(\.1)
-    }
+    private func shuffledNodes() -> [NodeID] { simulation.nodes.map { (random.next(), $0) }.sorted(by: <).map(\.1) }
 
     /// Chooses the links to cut, so that every node stays linked to a majority.
     private func chooseLinks() -> [(NodeID, NodeID)] {
         let nodes = shuffledNodes()
-        switch simulation.random.next(below: 3) {
+        switch random.next(below: 3) {
         case 0 where nodes.count >= 5: return [(nodes[0], nodes[1]), (nodes[2], nodes[3])]
         case 1 where nodes.count == 5: return (0..<5).map { (nodes[$0], nodes[($0 + 2) % 5]) }
         default: return [(nodes[0], nodes[1])]
@@ -61,12 +57,12 @@ struct LastingCuts {
     }
 
     private var unreachableLeader: String? {
-        for group in simulation.expectedGroups where simulation.members(of: group).count >= 3 {
-            for process in simulation.processes {
+        for group in cluster.expectedGroups where cluster.members(of: group).count >= 3 {
+            for process in processes {
                 guard let leader = process.shard.leader(of: group).node,
                     leader == process.node || process.shard.isUp(leader) && process.shard.isLinked(leader),
-                    simulation.process(leader)?.shard(of: group).replicaState(of: group)?.isServing == true
-                else { return "\(process.node) reaches no leader of \(group); " + simulation.states(of: group) }
+                    simulation.process(leader)?.serves(group) == true
+                else { return "\(process.node) reaches no leader of \(group); " + health.states(of: group) }
             }
         }
         return nil
@@ -74,12 +70,12 @@ struct LastingCuts {
 
     /// Publishes one message through each node.
     private func probe(_ queue: ScriptedQueue, mayBlock: Bool) throws {
-        var waiting = Set(simulation.processes.map(\.node))
+        var waiting = Set(processes.map(\.node))
         var connections: [NodeID: SimulatedConnection] = [:]
-        let deadline = simulation.now + Self.probeTime + simulation.idlePassTime
-        while !waiting.isEmpty && simulation.now < deadline {
+        let deadline = now + Self.probeTime + health.idlePassTime
+        while !waiting.isEmpty && now < deadline {
             // A node that is still starting refuses connections, so its client tries again.
-            for process in simulation.processes where connections[process.node] == nil {
+            for process in processes where connections[process.node] == nil {
                 process.loop(after: .zero) { [node = process.node] in
                     guard connections[node] == nil else { return }
                     connections[node] = process.clients.openConnection()
@@ -94,6 +90,6 @@ struct LastingCuts {
         }
         try script.require(
             waiting.isEmpty, invariant: Self.invariant,
-            "\(waiting.sorted()) neither confirm nor block; " + simulation.states(of: queue.group))
+            "\(waiting.sorted()) neither confirm nor block; " + health.states(of: queue.group))
     }
 }

@@ -37,15 +37,15 @@ final class LinkChecker {
         self.routes = routes
     }
 
-    private var isComparable: Bool { !hasLostHistory && simulation.abandoned.isEmpty }
+    private var isComparable: Bool { !hasLostHistory && simulation.queueChecker.abandoned.isEmpty }
 
     private func queue(_ name: String) -> Queue? {
-        (simulation.checker.topology.queue(name, vhost: "/")?.group ?? groups[name]).flatMap { queues[$0] }
+        (simulation.topology.queue(name, vhost: "/")?.group ?? groups[name]).flatMap { queues[$0] }
     }
 
     func noteRunning(_ route: LinkRoute) {
         guard starts[route.name] == nil else { return }
-        starts[route.name] = (queue(route.source)?.stored.count ?? 0, simulation.checker.topology.lastApplied)
+        starts[route.name] = (queue(route.source)?.stored.count ?? 0, simulation.topology.lastApplied)
     }
 
     func hasRun(_ route: LinkRoute, asKnownTo process: SimulatedProcess) -> Bool {
@@ -65,11 +65,11 @@ final class LinkChecker {
 
     /// Follows a committed entry, and returns whether its queue belongs to a link.
     func apply(_ entry: Entry) -> Bool {
-        let name = queues[entry.group]?.name ?? simulation.checker.topology.queue(group: entry.group)?.name
+        let name = queues[entry.group]?.name ?? simulation.topology.queue(group: entry.group)?.name
         guard let name, let route = routes.first(where: { $0.alias(of: name) != nil }), let name = route.alias(of: name)
         else { return false }
         var queue = queues.removeValue(forKey: entry.group) ?? Queue(name: name)
-        if groups[name].flatMap({ simulation.checker.topology.queue(group: $0) }) == nil { groups[name] = entry.group }
+        if groups[name].flatMap({ simulation.topology.queue(group: $0) }) == nil { groups[name] = entry.group }
         if route.readsStream && name == route.source {
             var stream = queue.stream.take() ?? StreamModel()
             queue.stored += stream.apply(entry).compactMap { LinkChecker.number(of: $0.message) }

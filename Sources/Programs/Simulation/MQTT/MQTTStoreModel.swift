@@ -15,7 +15,7 @@ final class MQTTStoreModel {
     /// Follows a committed entry, and returns whether its group is an MQTT store.
     func apply(_ entry: Entry) -> Bool {
         let group = entry.group
-        guard machines[group] != nil || simulation.checker.topology.queue(group: group)?.isMQTTStore == true else {
+        guard machines[group] != nil || simulation.topology.queue(group: group)?.isMQTTStore == true else {
             return false
         }
         var machine = machines.removeValue(forKey: group) ?? MQTTStoreMachine()
@@ -58,7 +58,7 @@ final class MQTTStoreModel {
     /// Describes messages that remain in an MQTT store although every client has acknowledged everything.
     var leftovers: String? {
         for (group, machine) in machines.sorted(by: { $0.key < $1.key })
-        where simulation.checker.topology.queue(group: group) != nil {
+        where simulation.topology.queue(group: group) != nil {
             let summary = MQTTStoreSummary(machine, listsShared: false)
             let wills = machine.queues.sessions.sortedNumbers.count { machine.queues.sessions[$0]?.will != nil }
             guard summary.queued > 0 || machine.queues.messages.count != summary.retained + wills else { continue }

@@ -111,7 +111,7 @@ final class MQTTWorkload {
 
     /// Waits until every client has received its messages, and the MQTT store is empty.
     func finish() {
-        guard checker.isComparable, simulation.checker.topology.isEnabled(.mqtt) else { return }
+        guard checker.isComparable, simulation.topology.isEnabled(.mqtt) else { return }
         simulation.reach("MQTT clients finish", within: .seconds(30)) {
             applications.lazy.compactMap(\.unfinishedWork).first
         }

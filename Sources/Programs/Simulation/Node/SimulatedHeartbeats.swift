@@ -115,7 +115,7 @@ extension SimulatedProcess {
         body(&liveness, &verdicts)
         guard !verdicts.isEmpty else { return }
         loop(after: .microseconds(10)) { [unowned self] in
-            simulation.checker.takeovers.watchAllPeers(of: node)
+            simulation.queueChecker.takeovers.watchAllPeers(of: node)
             driver.peers.livenessChanged(verdicts)
             for verdict in verdicts { follow(verdict) }
         }

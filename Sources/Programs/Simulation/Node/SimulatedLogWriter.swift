@@ -91,7 +91,7 @@ final class SimulatedLogWriter {
             process.thread(after: process.scaled(simulation.plan.write) + transfer) { [unowned self] in write(frame) }
         } catch {
             if disk.failedSyncs > failedSyncs {
-                simulation.syncFailed(process.node)
+                StorageFaults(simulation: simulation).syncFailed(process.node)
             } else {
                 process.failed("\(error)")
             }
@@ -107,7 +107,9 @@ final class SimulatedLogWriter {
             return writeNext()
         }
         process.thread(after: process.scaled(simulation.plan.sync)) { [unowned self] in
-            guard (try? sync(frame)) != nil else { return disk.isOff ? () : simulation.syncFailed(process.node) }
+            guard (try? sync(frame)) != nil else {
+                return disk.isOff ? () : StorageFaults(simulation: simulation).syncFailed(process.node)
+            }
             noteSynced(frame, misdirected)
             core.synced(frame, in: self)
             writeNext()
@@ -121,7 +123,7 @@ final class SimulatedLogWriter {
         } catch {
             guard simulation.plant == .failedSyncRetried, !disk.isOff else { throw error }
             try disk.sync(frame.file)
-            simulation.losePower(process.node)
+            StorageFaults(simulation: simulation).losePower(process.node)
         }
     }
 
@@ -130,7 +132,8 @@ final class SimulatedLogWriter {
     /// Decides whether a write will be misdirected, and if so saves the bytes that it overwrites.
     private func misdirection(of frame: Frame) -> DiskDamage.Misdirection? {
         let odds = simulation.plan.misdirection
-        guard odds > 0, simulation.hasFaults, process.node == simulation.damagedNode, process.random.oneIn(odds) else {
+        guard odds > 0, simulation.hasFaults, process.node == simulation.faults.damagedNode, process.random.oneIn(odds)
+        else {
             return nil
         }
         let range = frame.offset..<frame.offset + frame.byteCount
@@ -201,7 +204,7 @@ extension SimulatedLogWriter: LogWriterShell {
     func synced(through frame: UInt64, _ completions: [LogCompletion]) {
         lastFrame = frame
         counts.durable += completions.count
-        for completion in completions { simulation.checker.synced(completion.ticket, on: process.shard.store) }
+        for completion in completions { simulation.raftChecker.synced(completion.ticket, on: process.shard.store) }
         let parts = ShardLayout.divide(completions, workers: process.workers.count)
         for (worker, own) in zip(process.workers, parts.dropFirst()) where !own.isEmpty {
             worker.add { [unowned self] in $0.shard.logCompleted(own, now: now) }

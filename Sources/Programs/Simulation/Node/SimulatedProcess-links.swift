@@ -20,7 +20,7 @@ extension SimulatedProcess {
         refused[far.shard.store] = refusal == nil ? nil : far.shard.incarnation
         if refusal.map({ $0.code != .retired && $0.known == nil }) ?? shard.rollbacks.suspects(far.identity) {
             // The node's earlier acknowledgements no longer count.
-            simulation.checker.restarted(far, at: self)
+            simulation.raftChecker.restarted(far, at: self)
         }
         if let refusal { return refusal }
         if !peers.contains(far.node) {
@@ -49,7 +49,7 @@ extension SimulatedProcess {
         if !peers.contains(peer) { peers.append(peer) }
         liveness.add(peer, now: now)
         shard.addPeer(peer)
-        simulation.checker.takeovers.watchAllPeers(of: node)
+        simulation.queueChecker.takeovers.watchAllPeers(of: node)
         setNeedsFlush()
     }
 
@@ -60,21 +60,21 @@ extension SimulatedProcess {
         }
         for peer in shard.peerNodes { liveness.add(peer, now: now) }
         peers = shard.peerNodes
-        simulation.checker.takeovers.watchAllPeers(of: node)
+        simulation.queueChecker.takeovers.watchAllPeers(of: node)
     }
 
     private static func address(of node: NodeID) -> PeerAddress { PeerAddress(host: "\(node)", port: 1) }
 
     private func meet(_ far: SimulatedProcess) {
         // A node whose own disk was also rolled back cannot detect the peer's rollback.
-        if !simulation.strays.outdated.contains(node) && !shard.rollbacks.suspects(far.identity) {
-            simulation.checker.linked(far)
+        if !simulation.directories.outdated.contains(node) && !shard.rollbacks.suspects(far.identity) {
+            simulation.raftChecker.linked(far)
             // Once a peer is admitted, it is too late to detect its rollback.
-            simulation.strays.outdated.remove(far.node)
+            simulation.directories.outdated.remove(far.node)
         }
         guard met[far.node] != far.identity else { return }
         met[far.node] = far.identity
-        simulation.checker.restarted(far, at: self)
+        simulation.raftChecker.restarted(far, at: self)
     }
 
     // MARK: Links

@@ -113,7 +113,7 @@ final class SimulatedProcess {
 
     func start() {
         simulation.setVolume(of: node) { $0.isTrusted = false }
-        simulation.checker.takeovers.watchAllPeers(of: node)
+        simulation.queueChecker.takeovers.watchAllPeers(of: node)
         loop(after: NodeDriver.tickInterval) { [unowned self] in ticked() }
         thread(after: .milliseconds(random.next(below: 25))) { [unowned self] in pulse() }
         clients.start()
@@ -225,7 +225,7 @@ final class SimulatedProcess {
 
     /// Passes the output of a shard's tick to the checkers.
     func inspect(_ output: ShardOutput, of shard: Shard) {
-        simulation.checker.observe(self, shard, output)
+        simulation.raftChecker.observe(self, shard, output)
         simulation.cluster.releases.check(output, of: self, shard)
         charge(for: output)
     }
@@ -292,9 +292,9 @@ extension SimulatedProcess: NodeShell {
         isEnding = true
         loop(after: .microseconds(100)) { [unowned self] in
             switch ending {
-            case .setAside: simulation.setAside(self)
-            case .staleIncarnation(let known): simulation.startAgain(self, after: known)
-            case .refused: simulation.giveUp(self)
+            case .setAside: simulation.directories.setAside(self)
+            case .staleIncarnation(let known): simulation.directories.startAgain(self, after: known)
+            case .refused: simulation.directories.giveUp(self)
             case .newerMetadata: simulation.fail(Releases.invariant, "\(node) has metadata of a newer release")
             }
         }

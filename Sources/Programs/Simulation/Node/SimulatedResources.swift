@@ -54,22 +54,3 @@ struct SimulatedResources {
             "memory", "\(process.node) holds \(held) bytes for \(connections) connections; its budget is \(budget)")
     }
 }
-
-extension Simulation {
-    var knownAlarm: String? {
-        processes.first { !$0.broker.loop.alarms.alarmedNodes.isEmpty }
-            .map { "\($0.node) knows of alarms on \($0.broker.loop.alarms.alarmedNodes)" }
-    }
-
-    /// Describes an alarm, or memory that a gateway holds although its clients are idle.
-    var heldResource: String? {
-        if let knownAlarm { return knownAlarm }
-        for process in processes {
-            let held = process.broker.loops.reduce(process.broker.loop.clientBudget.heldBytes) {
-                $0 + $1.publishedBytes
-            }
-            guard held == 0 else { return "\(process.node) holds \(held) bytes for its clients" }
-        }
-        return nil
-    }
-}

@@ -146,6 +146,17 @@ extension SimulatedProcess {
         return number == 0 ? shard : workers[number - 1].shard
     }
 
+    func state(of group: GroupID) -> ReplicaState? { shard(of: group).replicaState(of: group) }
+    func serves(_ group: GroupID) -> Bool { state(of: group)?.isServing ?? false }
+    func base(of group: GroupID) -> LogIndex { shard(of: group).inspector.base(of: group) }
+    func term(of group: GroupID, at index: LogIndex) -> Term? { shard(of: group).inspector.term(of: group, at: index) }
+    func location(of group: GroupID, at index: LogIndex) -> EntryLocation? {
+        shard(of: group).inspector.location(of: group, at: index)
+    }
+    func configurations(of group: GroupID) -> [GroupConfiguration] {
+        shard(of: group).inspector.configurations(of: group)
+    }
+
     /// The groups that have a replica on any shard, ascending.
     var replicaGroups: [GroupID] { workers.isEmpty ? shard.replicaGroups : shards.flatMap(\.replicaGroups).sorted() }
 

@@ -19,7 +19,8 @@ struct OperatorChecks {
     var verifiedAt: [NodeID: Instant] = [:]
 
     mutating func created(_ queue: QueueRecord, by entry: Entry, in simulation: Simulation) {
-        let isOld = recovered?.has(Checker.EntryName(group: .topology, index: entry.index, term: entry.term)) ?? false
+        let isOld =
+            recovered?.has(RaftChecker.EntryName(group: .topology, index: entry.index, term: entry.term)) ?? false
         guard let earlier = declared.updateValue(queue, forKey: queue.group), earlier != queue, !isOld else { return }
         simulation.fail(Self.uniqueIDs, "\(queue.group) was '\(earlier.name)', and is now '\(queue.name)'")
     }
@@ -45,20 +46,20 @@ struct OperatorChecks {
     /// Compares the report with the running voters of each queue's committed configuration. A promotion counts as soon
     /// as the promoted replica has it. Groups from which the simulator has removed a member are exempt.
     static func checkTolerance(in simulation: Simulation) {
-        guard simulation.checker.topology.isEnabled(.joiningReplicas) else { return }
+        guard simulation.topology.isEnabled(.joiningReplicas) else { return }
         let reliable = reliableNodes(in: simulation)
-        for queue in simulation.checker.topology.groups where !queue.isTransient {
-            guard let members = simulation.checker.configurations[queue.group]?.last?.descriptor.members,
-                !simulation.abandoned.contains(queue.group), simulation.cluster.memberRemovals[queue.group] == nil
+        for queue in simulation.topology.groups where !queue.isTransient {
+            guard let members = simulation.raftChecker.configurations[queue.group]?.last?.descriptor.members,
+                !simulation.queueChecker.abandoned.contains(queue.group),
+                simulation.faults.membership.memberRemovals[queue.group] == nil
             else { continue }
             let voters = members.filter { member in
-                let own = simulation.process(member.node)?.shard(of: queue.group).inspector.configurations(
-                    of: queue.group)
+                let own = simulation.process(member.node)?.configurations(of: queue.group)
                 let isPromoted = own?.last?.descriptor.members.contains {
                     $0.store == member.store && $0.role == .voter
                 }
                 return (member.role == .voter || isPromoted == true)
-                    && !simulation.checker.givenUp.contains(member.store)
+                    && !simulation.raftChecker.givenUp.contains(member.store)
             }
             let running = voters.count { simulation.process($0.node)?.shard.store == $0.store }
             let (real, reported) = (

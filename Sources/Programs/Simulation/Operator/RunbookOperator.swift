@@ -6,10 +6,10 @@ import Replication
 import Topology
 
 /// Follows the manual's runbooks one after the other, while the other faults go on.
-final class RunbookOperator {
+final class RunbookOperator: SimulationComponent {
     private static let step = Interval.milliseconds(20)
 
-    private unowned let simulation: Simulation
+    unowned let simulation: Simulation
     private let role: OperatorRole
     private var declarations = 0
 
@@ -18,19 +18,17 @@ final class RunbookOperator {
         self.role = role
     }
 
-    private var topology: Topology { simulation.checker.topology }
-
     func run() {
-        while simulation.failure == nil, simulation.now < simulation.end {
-            sleep(simulation.some(.milliseconds(200), .seconds(3)))
+        while simulation.failure == nil, now < simulation.end {
+            sleep(some(.milliseconds(200), .seconds(3)))
             guard topology.isEnabled(.epochs), topology.members.count == simulation.size else { continue }
-            switch (role, simulation.random.next(below: 4)) {
+            switch (role, random.next(below: 4)) {
             case (.lostMajority, _): declareQueue()
-            case (_, 0): moveDirectory(of: simulation.anyNode)
+            case (_, 0): moveDirectory(of: anyNode)
             case (.olderCopies, _): recoverFromCopies()
             case (.membership, 1): replaceOnlyDisk()
             case (.membership, 2): rebalanceDuringAlarm()
-            case (.membership, _): forgetAndAdd(simulation.anyNode)
+            case (.membership, _): forgetAndAdd(anyNode)
             }
         }
     }
@@ -38,27 +36,25 @@ final class RunbookOperator {
     // MARK: Waiting and commands
 
     private func sleep(_ time: Interval) {
-        let end = simulation.now + time
-        while simulation.failure == nil, simulation.now < end {
-            simulation.advance(to: min(end, simulation.now + Self.step))
+        let end = now + time
+        while simulation.failure == nil, now < end {
+            simulation.advance(to: min(end, now + Self.step))
             OperatorChecks.checkTolerance(in: simulation)
         }
     }
 
     /// Repeats a command until `isDone`. After three seconds the faults pause, and the command must then succeed.
     private func wait(_ aim: String, repeating command: () -> Void = {}, until isDone: () -> Bool) -> Bool {
-        let began = simulation.now
+        let began = now
         var nextCommand = began
         while simulation.failure == nil, !isDone() {
-            if simulation.now - began > .seconds(3) {
-                simulation.faultsPausedUntil = simulation.now + .milliseconds(100)
+            if now - began > .seconds(3) { faults.pausedUntil = now + .milliseconds(100) }
+            if now - began > .seconds(90) {
+                fail("liveness", "\(aim): \(health.leaderlessGroup ?? health.voteless ?? "")")
             }
-            if simulation.now - began > .seconds(90) {
-                simulation.fail("liveness", "\(aim): \(simulation.leaderlessGroup ?? simulation.voteless ?? "")")
-            }
-            if simulation.now >= nextCommand {
+            if now >= nextCommand {
                 command()
-                nextCommand = simulation.now + .milliseconds(500)
+                nextCommand = now + .milliseconds(500)
             }
             sleep(Self.step)
         }
@@ -67,9 +63,7 @@ final class RunbookOperator {
 
     /// Runs an HTTP request on a node that serves.
     private func request(avoiding node: NodeID? = nil, _ handler: @escaping (SimulatedProcess) -> Void) {
-        guard let process = simulation.pick(simulation.processes.filter { $0.isAnnounced && $0.node != node }) else {
-            return
-        }
+        guard let process = pick(processes.filter { $0.isAnnounced && $0.node != node }) else { return }
         process.loop(after: .zero) { handler(process) }
     }
 
@@ -90,7 +84,7 @@ final class RunbookOperator {
 
     private func awaitWholeCluster() -> Bool {
         wait("the cluster is whole") {
-            topology.members.count == simulation.size && simulation.canSpare([]) && simulation.voteless == nil
+            topology.members.count == simulation.size && health.canSpare([]) && health.voteless == nil
                 && topology.groups.allSatisfy { $0.membership?.isSettled ?? true } && topology.returningStores.isEmpty
                 && OperatorChecks.reliableNodes(in: simulation).count == simulation.size
         }
@@ -151,32 +145,31 @@ final class RunbookOperator {
             Self.servingNodes(at: process).contains(node) && !members.contains(node) && !alarmed.contains(node)
                 && !process.shard.topology.isDeparting(node, at: process.wall)
         }
-        guard simulation.cluster.alarmed != nil, process.shard.topology.nodes.count > 3,
+        guard cluster.alarmed != nil, process.shard.topology.nodes.count > 3,
             let chosen = members.first(where: { alarmed.contains($0) && !old.contains($0) }),
             let free = process.shard.clusterMembers.first(where: isFree)
         else { return }
-        simulation.fail(OperatorChecks.placement, "\(process.node) prefers \(chosen), which has an alarm, to \(free)")
+        fail(OperatorChecks.placement, "\(process.node) prefers \(chosen), which has an alarm, to \(free)")
     }
 
     // MARK: Runbooks
 
     /// Runbook 1, for a disk that holds a queue's only replica.
     private func replaceOnlyDisk() {
-        guard awaitWholeCluster(), let queue = topology.queue("q1", vhost: "/"),
-            let node = simulation.pick(queue.members),
+        guard awaitWholeCluster(), let queue = topology.queue("q1", vhost: "/"), let node = pick(queue.members),
             setMembers(of: queue.group, to: [node])
         else { return }
-        let others = simulation.nodes.filter { $0 != node }.shuffled(using: &simulation.random)
+        let others = simulation.nodes.filter { $0 != node }.shuffled(using: &random)
         guard setMembers(of: queue.group, to: ([node] + others.prefix(2)).sorted()) else { return }
         let isSafe = wait("the status allows a failure") {
             let reliable = OperatorChecks.reliableNodes(in: simulation)
-            return simulation.canSpare([node])
+            return health.canSpare([node])
                 && topology.groups.allSatisfy {
                     $0.isTransient || OperatorChecks.reportedTolerance(of: $0, among: reliable) > 0
                 }
         }
         guard isSafe else { return }
-        simulation.replaceDisk(of: node)
+        directories.replaceDisk(of: node)
         if awaitWholeCluster() { simulation.coverage.add(.thinQueueSaved) }
     }
 
@@ -189,14 +182,14 @@ final class RunbookOperator {
     }
 
     private func rebalanceDuringAlarm() {
-        let node = simulation.anyNode
-        simulation.cluster.alarmed = node
+        let node = anyNode
+        cluster.alarmed = node
         for turn in 0..<8 {
-            sleep(simulation.some(.milliseconds(50), .milliseconds(500)))
+            sleep(some(.milliseconds(50), .milliseconds(500)))
             if turn % 2 == 0 { declareQueue() } else { rebalance() }
         }
         sleep(Self.step)
-        simulation.cluster.alarmed = nil
+        cluster.alarmed = nil
         simulation.coverage.add(.rebalancedDuringAlarm)
     }
 
@@ -204,7 +197,7 @@ final class RunbookOperator {
     private func forgetAndAdd(_ node: NodeID) {
         guard simulation.size > 3, awaitWholeCluster(), let store = topology.store(of: node) else { return }
         // With verified starts, the nodes that crash meanwhile would wait for the lost one.
-        let isLost = simulation.random.oneIn(2) && !simulation.plan.shard.verifiesEveryStart
+        let isLost = random.oneIn(2) && !plan.shard.verifiesEveryStart
         if isLost {
             simulation.keptDown.insert(node)
             simulation.crash(node, isMachine: true)
@@ -217,7 +210,7 @@ final class RunbookOperator {
         }
         guard isRemoved else { return }
         if isLost {
-            simulation.replaceDisk(of: node)
+            directories.replaceDisk(of: node)
             simulation.keptDown.remove(node)
         }
         guard awaitWholeCluster() else { return }
@@ -228,47 +221,45 @@ final class RunbookOperator {
     /// Runbook 6. The copies are taken at different times, and queues are declared in between and afterwards.
     private func recoverFromCopies() {
         guard awaitWholeCluster() else { return }
-        let next = EpochRange(number: (simulation.processes.first?.shard.epoch.range.number ?? 0) + 1)
+        let next = EpochRange(number: (processes.first?.shard.epoch.range.number ?? 0) + 1)
         var copies: [NodeID: Volume] = [:]
-        for node in simulation.nodes.shuffled(using: &simulation.random) {
-            copies[node] = simulation.volume(of: node).snapshot(&simulation.random)
-            guard simulation.random.oneIn(2) else { continue }
+        for node in simulation.nodes.shuffled(using: &random) {
+            copies[node] = simulation.volume(of: node).snapshot(&random)
+            guard random.oneIn(2) else { continue }
             declareQueue()
-            sleep(simulation.some(.milliseconds(10), .milliseconds(400)))
+            sleep(some(.milliseconds(10), .milliseconds(400)))
         }
         repeat {
             declareQueue()
-            sleep(simulation.some(.milliseconds(100), .seconds(2)))
-            simulation.cluster.operatorChecks.forgetQueues(from: next)
+            sleep(some(.milliseconds(100), .seconds(2)))
+            cluster.operatorChecks.forgetQueues(from: next)
             guard restore(copies), awaitWholeCluster() else { return }
             simulation.coverage.add(.restoredCluster)
             declareQueue()
-        } while simulation.random.oneIn(3)
+        } while random.oneIn(3)
     }
 
     private func restore(_ copies: [NodeID: Volume]) -> Bool {
         simulation.keptDown = Set(simulation.nodes)
         for node in simulation.nodes { simulation.crash(node, isMachine: true) }
         // Incarnations come from the clock. A real restore takes long enough for it to pass all earlier incarnations.
-        while simulation.nodes.contains(where: {
-            simulation.seconds(of: $0) <= simulation.strays.newest[$0] ?? Incarnation(0)
-        }) {
-            simulation.advance(to: simulation.now + Self.step)
+        while simulation.nodes.contains(where: { simulation.incarnations.unused(for: $0) == nil }) {
+            simulation.advance(to: now + Self.step)
             guard simulation.failure == nil else { return false }
         }
         var stores: [(node: NodeID, contents: StoreContents)] = []
         for (node, copy) in copies.sorted(by: { $0.key < $1.key }) {
-            let volume = copy.snapshot(&simulation.random)
+            let volume = copy.snapshot(&random)
             simulation.count(simulation.exchange(volume, on: node).disk)
-            simulation.recover(node, by: .olderCopy)
+            MajorityLoss(simulation: simulation).recover(node, by: .olderCopy)
             guard let contents = try? StoreInspection(disk: volume.disk).contents() else {
-                simulation.fail("recovery", "the copy of \(node) cannot be read")
+                fail("recovery", "the copy of \(node) cannot be read")
                 return false
             }
             stores.append((node, contents))
             simulation.trace.note(node, "recovered from a copy", 0, 0)
         }
-        simulation.checker.restored(
+        simulation.raftChecker.restored(
             stores.map(\.contents.storeID), SurvivingReplicas(stores, lost: [], hasOlderCopy: true))
         simulation.rounds.restart()
         simulation.keptDown = []

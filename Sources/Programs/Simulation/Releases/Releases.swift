@@ -7,10 +7,10 @@ import Topology
 /// sends a format that another cannot read.
 ///
 /// An earlier release is today's code with a lower level, so this tests the feature gates and not the old code.
-final class Releases {
+final class Releases: SimulationComponent {
     static let invariant = "older nodes can read it"
 
-    private unowned let simulation: Simulation
+    unowned let simulation: Simulation
     /// The nodes that still have the earlier release installed.
     private var outdated: [NodeID]
 
@@ -21,28 +21,28 @@ final class Releases {
         outdated = simulation.plan.featureLevel < .newest ? (1...UInt16(founders)).map { NodeID($0) } : []
     }
 
-    func installed(on node: NodeID) -> FeatureLevel { outdated.contains(node) ? simulation.plan.featureLevel : .newest }
+    func installed(on node: NodeID) -> FeatureLevel { outdated.contains(node) ? plan.featureLevel : .newest }
 
     /// The level that all nodes can read.
     private var commonLevel: FeatureLevel {
-        guard simulation.plan.featureLevel < .newest else { return .newest }
-        return simulation.nodes.map { simulation.process($0)?.level ?? installed(on: $0) }.min() ?? .newest
+        guard plan.featureLevel < .newest else { return .newest }
+        return nodes.map { simulation.process($0)?.level ?? installed(on: $0) }.min() ?? .newest
     }
 
     // MARK: Upgrading
 
     /// With this bug, the cluster must stay at a level at which requests may be repeated.
-    private var upgrades: Bool { simulation.plant != .requestRepeated }
+    private var upgrades: Bool { plant != .requestRepeated }
 
     /// About half of the upgrades are complete before the faults end.
     func beginUpgrade() {
         guard upgrades, !outdated.isEmpty else { return }
-        simulation.chain(simulation.options.duration / UInt64(outdated.count + 1)) { [unowned self] in
-            guard let node = simulation.pick(outdated) else { return }
+        faults.chain(simulation.options.duration / UInt64(outdated.count + 1)) { [unowned self] in
+            guard let node = pick(outdated) else { return }
             outdated.removeAll { $0 == node }
             simulation.trace.note(node, "upgraded", 0, 0)
             simulation.coverage.add(.upgradedNode)
-            if let process = simulation.process(node) { simulation.stop(process) }
+            if let process = simulation.process(node) { faults.stop(process) }
         }
     }
 
@@ -50,14 +50,12 @@ final class Releases {
     func finishUpgrade() {
         guard upgrades else { return }
         outdated = []
-        for process in simulation.processes where process.level < .newest {
-            simulation.crash(process.node, isMachine: false)
-        }
+        for process in processes where process.level < .newest { simulation.crash(process.node, isMachine: false) }
     }
 
     var unfinishedUpgrade: String? {
         guard upgrades else { return nil }
-        return simulation.processes.first { $0.shard.topology.featureLevel < .newest }
+        return processes.first { $0.shard.topology.featureLevel < .newest }
             .map { "\($0.node) is at level \($0.shard.topology.featureLevel.rawValue)" }
     }
 
@@ -68,7 +66,7 @@ final class Releases {
         guard !output.records.isEmpty, case let common = commonLevel, common < .newest else { return }
         for record in output.records {
             guard let format = Format(record, in: shard.topology), format.level > common.rawValue else { continue }
-            simulation.fail(
+            fail(
                 Self.invariant,
                 "\(process.node) writes \(format) for \(record.group), but a node has \(common.rawValue)")
         }
@@ -78,7 +76,7 @@ final class Releases {
         guard receiver.level < .newest else { return }
         for item in PeerPayloadItem.items(of: payload) {
             guard let format = Format(item, from: sender.node), format.level > receiver.level.rawValue else { continue }
-            simulation.fail(
+            fail(
                 Self.invariant,
                 "\(sender.node) sends \(format) to \(receiver.node), which has \(receiver.level.rawValue)")
         }

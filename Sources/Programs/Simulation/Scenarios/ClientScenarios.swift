@@ -27,7 +27,8 @@ struct ClientScenarios {
             }
         }
         try script.wait("the alarm has come and gone", invariant: "memory", within: .seconds(10)) {
-            try run.machine("large").rememberedKeyCount < 400 && run.count("large") == 0 && simulation.knownAlarm == nil
+            try run.machine("large").rememberedKeyCount < 400 && run.count("large") == 0
+                && simulation.health.knownAlarm == nil
         }
         let kept = try run.machine("small").rememberedKeyCount
         try script.require(kept == 20, invariant: Self.keyInvariant, "the small queue has \(kept) of 20 keys")

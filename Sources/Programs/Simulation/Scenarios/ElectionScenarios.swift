@@ -4,13 +4,13 @@ import Raft
 import Replication
 
 /// Scenarios that bound the number and the duration of elections.
-struct ElectionScenarios {
+struct ElectionScenarios: SimulationComponent {
     private static let overload = "overload ends"
     /// The units of work that a node may spend on each group until all have a leader. An election takes about 15.
     private static let workPerGroup: UInt64 = 60
 
     let script: Script
-    private var simulation: Simulation { script.simulation }
+    var simulation: Simulation { script.simulation }
     private var elections: UInt64 { simulation.totals.elections }
 
     // MARK: Many groups
@@ -18,9 +18,9 @@ struct ElectionScenarios {
     func restartAllNodes() throws {
         let queue = try ScriptedQueue(script)
         try requireRecovery {
-            for node in simulation.nodes { script.kill(node) }
-            for node in simulation.nodes {
-                try script.sleep(simulation.some(.milliseconds(20), .milliseconds(300)))
+            for node in nodes { script.kill(node) }
+            for node in nodes {
+                try script.sleep(some(.milliseconds(20), .milliseconds(300)))
                 simulation.start(node)
             }
         }
@@ -43,15 +43,15 @@ struct ElectionScenarios {
 
     /// The time that a node needs for this many units of work on each of its replicas.
     private func work(perGroup units: UInt64) -> Interval {
-        simulation.plan.load.workCost * units * UInt64(3 * simulation.plan.load.idleQueues / simulation.size)
+        plan.load.workCost * units * UInt64(3 * plan.load.idleQueues / simulation.size)
     }
 
     /// Requires that all groups find a lasting leader after a fault, with at most two elections each on average.
     private func requireRecovery(from fault: () throws -> Void) throws {
         let before = elections
-        let groups = UInt64(simulation.expectedGroups.count)
+        let groups = UInt64(cluster.expectedGroups.count)
         try fault()
-        var lastUnhealthy = simulation.now
+        var lastUnhealthy = now
         try script.wait(
             "all groups have a leader, and no running node is suspected", invariant: Self.overload,
             within: .seconds(5) + work(perGroup: Self.workPerGroup), step: .milliseconds(250)
@@ -59,11 +59,11 @@ struct ElectionScenarios {
             try script.require(
                 elections - before <= 2 * groups, invariant: Self.overload,
                 "\(elections - before) elections in \(groups) groups")
-            let running = simulation.processes
+            let running = processes
             let areInContact = running.allSatisfy { one in running.allSatisfy { $0 === one || one.shard.isUp($0.node) }
             }
-            if !areInContact || simulation.leaderlessGroup != nil { lastUnhealthy = simulation.now }
-            return simulation.now - lastUnhealthy >= .seconds(2)
+            if !areInContact || health.leaderlessGroup != nil { lastUnhealthy = now }
+            return now - lastUnhealthy >= .seconds(2)
         }
     }
 
@@ -76,17 +76,17 @@ struct ElectionScenarios {
     /// Injects each kind of fault for less than half the failure timeout: on a leader, and on both of its followers.
     func injectShortFaults() throws {
         let queue = try ScriptedQueue(script)
-        let duration = simulation.options.liveness.minimumSilence * 45 / 100
-        try script.wait("all leaders are the preferred ones") { simulation.misplacedQueue == nil }
+        let duration = options.liveness.minimumSilence * 45 / 100
+        try script.wait("all leaders are the preferred ones") { health.misplacedQueue == nil }
         let (leader, followers) = try script.roles(in: queue.group)
         for fault in ShortFault.allCases {
             for victims in [[leader], followers] {
                 let before = try terms(on: leader)
                 for node in victims { try inject(fault, on: node, for: duration) }
                 simulation.coverage.add(.shortFault)
-                let end = simulation.now + duration + .seconds(1)
+                let end = now + duration + .seconds(1)
                 try queue.publish(through: leader)
-                try script.sleep(end - simulation.now)
+                try script.sleep(end - now)
                 try script.require(
                     terms(on: leader).allSatisfy { before[$0.key] ?? $0.value == $0.value },
                     invariant: "short faults cause no election",
@@ -97,17 +97,17 @@ struct ElectionScenarios {
 
     private func terms(on node: NodeID) throws -> [GroupID: Term] {
         var terms: [GroupID: Term] = [:]
-        for group in simulation.expectedGroups { terms[group] = try script.state(of: group, on: node).term }
+        for group in cluster.expectedGroups { terms[group] = try script.state(of: group, on: node).term }
         return terms
     }
 
     private func inject(_ fault: ShortFault, on node: NodeID, for duration: Interval) throws {
         let process = try script.process(node)
         switch fault {
-        case .partition: simulation.cut(process.peers.flatMap { [(node, $0), ($0, node)] }, for: duration)
+        case .partition: faults.cut(process.peers.flatMap { [(node, $0), ($0, node)] }, for: duration)
         case .pause: process.pause(for: duration)
         case .loopStall: process.stall(for: duration)
-        case .diskStall: process.diskStalledUntil = simulation.now + duration
+        case .diskStall: process.diskStalledUntil = now + duration
         }
     }
 
@@ -119,7 +119,7 @@ struct ElectionScenarios {
         for _ in 0..<4 {
             try script.settle()
             let (leader, others) = try script.roles(in: queue.group)
-            for node in others { try script.process(node).diskStalledUntil = simulation.now + .milliseconds(900) }
+            for node in others { try script.process(node).diskStalledUntil = now + .milliseconds(900) }
             script.kill(leader)
             try script.wait("a follower asks for votes", step: .milliseconds(1)) {
                 try others.contains { try script.state(of: queue.group, on: $0).role == .candidate }
@@ -149,7 +149,7 @@ struct ElectionScenarios {
                 $0.inspector.transfer(group, to: others[0])
             }
             process.setNeedsFlush()
-            simulation.cut(others.map { ($0, leader) }, for: .seconds(1))
+            faults.cut(others.map { ($0, leader) }, for: .seconds(1))
             try queue.publish(through: others[0])
             let state = try script.state(of: queue.group, on: leader)
             guard state.term == term, state.role == .leader,
@@ -168,12 +168,12 @@ struct ElectionScenarios {
     /// Moves a leadership long after any node came up. The final phase requires that it returns.
     func misplaceLeader() throws {
         let group = try ScriptedQueue(script).group
-        try script.sleep(simulation.plan.shard.leaderReturnDelay + .seconds(2))
+        try script.sleep(plan.shard.leaderReturnDelay + .seconds(2))
         let (leader, others) = try script.roles(in: group)
         let process = try script.process(leader)
         process.shard.workers.run(for: group) { $0.inspector.transfer(group, to: others[0]) }
         process.setNeedsFlush()
-        try script.wait("another node leads", step: .microseconds(200)) { simulation.leader(of: group) == others[0] }
+        try script.wait("another node leads", step: .microseconds(200)) { cluster.leader(of: group) == others[0] }
         simulation.coverage.add(.misplacedLeader)
     }
 }

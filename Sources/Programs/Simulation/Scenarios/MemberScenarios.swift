@@ -4,12 +4,12 @@ import Replication
 import Topology
 
 /// Scenarios in which a fault hits a member that is catching up or joining.
-struct MemberScenarios {
+struct MemberScenarios: SimulationComponent {
     /// Shorter than any sync or round trip.
     private static let fineStep = Interval.microseconds(20)
 
     let script: Script
-    private var simulation: Simulation { script.simulation }
+    var simulation: Simulation { script.simulation }
     private let follower = NodeID(3)
 
     // MARK: Snapshot transfers
@@ -46,7 +46,7 @@ struct MemberScenarios {
         let missed = try script.state(of: queue.group, on: NodeID(1)).lastIndex
         try script.wait("the leader has a newer snapshot that refers to messages", within: .seconds(60)) {
             try queue.purge(through: NodeID(1))
-            try queue.fill(bytes: Int(64 + simulation.random.next(below: 64)) << 10, through: NodeID(1))
+            try queue.fill(bytes: Int(64 + random.next(below: 64)) << 10, through: NodeID(1))
             let inspector = try script.inspector(of: queue.group, on: script.roles(in: queue.group).leader)
             let base = inspector.base(of: queue.group)
             return base > missed && inspector.locations(of: queue.group).count { $0.index <= base } >= 2
@@ -70,9 +70,9 @@ struct MemberScenarios {
         let queue = try ScriptedQueue(script)
         let founders = simulation.size
         let leader = try script.roles(in: .topology).leader
-        simulation.cluster.grow(by: simulation.plan.layout.joiners)
+        cluster.grow(by: plan.layout.joiners)
         try script.wait("a new node is promoted", invariant: "metadata voters", step: .microseconds(200)) {
-            try simulation.checker.voters(script.process(leader), of: .topology).count > founders
+            try simulation.raftChecker.voters(script.process(leader), of: .topology).count > founders
         }
         script.kill(leader)
         try queue.publish(through: simulation.nodes[founders])
@@ -106,7 +106,7 @@ struct MemberScenarios {
         let group = try ScriptedQueue(script).group
         try script.settle()
         let (leader, others) = try script.roles(in: group)
-        simulation.replaceDisk(of: others[0])
+        directories.replaceDisk(of: others[0])
         simulation.start(others[0])
         try script.wait("the new replica is promoted", step: Self.fineStep) {
             let member = try member(others[0], of: group, on: leader)
@@ -124,9 +124,9 @@ struct MemberScenarios {
     }
 
     private func loseAll(except survivor: NodeID) throws {
-        simulation.loseAll(except: [survivor])
+        MajorityLoss(simulation: simulation).loseAll(except: [survivor])
         try script.require(simulation.coverage[.majorityLoss] > 0, "the metadata of \(survivor) cannot be recovered")
-        simulation.network.healAll()
+        network.healAll()
         simulation.keptDown = []
         for node in simulation.nodes { simulation.start(node) }
         try script.settle()

@@ -3,13 +3,13 @@ import Replication
 import Topology
 
 /// Scenarios in which nodes lose contact with each other.
-struct NetworkScenarios {
+struct NetworkScenarios: SimulationComponent {
     /// The time within which a node must have replaced a connection whose packets are dropped.
     private static let detectionLimit = Interval.seconds(5)
     private static let failoverLimit = Interval.seconds(1)
 
     let script: Script
-    private var simulation: Simulation { script.simulation }
+    var simulation: Simulation { script.simulation }
 
     /// Drops the connection that would carry a queue's votes, and kills the leader: some time later, and then at once.
     func dropConnection() throws {
@@ -18,7 +18,7 @@ struct NetworkScenarios {
             try script.settle()
             let (leader, others) = try script.roles(in: queue.group)
             let shard = try script.process(others[0]).shard(of: queue.group).number
-            simulation.network.dropConnection(others[0], others[1], shard: shard)
+            network.dropConnection(others[0], others[1], shard: shard)
             try script.sleep(delay)
             script.kill(leader)
             let limit = Self.failoverLimit + (delay == .zero ? Self.detectionLimit : .zero)
@@ -30,13 +30,12 @@ struct NetworkScenarios {
     /// Two nodes learn each other's subscriptions only through the MQTT store's leader, and one of them with a delay.
     func separateMQTTGateways() throws {
         try script.wait("MQTT messages flow") { simulation.coverage[.mqttDelivery] > 0 }
-        let store = try script.unwrap(simulation.checker.topology.groups.first(where: \.isMQTTStore), "MQTT store")
-        let usualDelay = simulation.plan.latency + simulation.plan.jitter
+        let store = try script.unwrap(topology.groups.first(where: \.isMQTTStore), "MQTT store")
+        let usualDelay = plan.latency + plan.jitter
         for late in 0...1 {
             let (leader, others) = try script.roles(in: store.group)
             script.cut(others[0], others[1])
-            simulation.network.setSlowness(
-                Interval.milliseconds(50).nanoseconds / usualDelay.nanoseconds, leader, others[late])
+            network.setSlowness(Interval.milliseconds(50).nanoseconds / usualDelay.nanoseconds, leader, others[late])
             try script.sleep(.seconds(1))
             let before = simulation.mqtt?.news ?? 0
             try script.sleep(.seconds(1))
@@ -44,21 +43,20 @@ struct NetworkScenarios {
             try script.sleep(.seconds(3))
             simulation.mqtt?.checker.isOnePeerLinkCut = false
             simulation.coverage.add(.mqttAcrossCut, UInt64((simulation.mqtt?.news ?? 0) - before))
-            simulation.network.healAll()
+            network.healAll()
         }
     }
 
     /// Retained messages reach the subscribers' node long before they reach the MQTT store's leader.
     func delayRetainedMessages() throws {
         try script.wait("MQTT messages flow") { simulation.coverage[.mqttDelivery] > 0 }
-        let store = try script.unwrap(simulation.checker.topology.groups.first(where: \.isMQTTStore), "MQTT store")
+        let store = try script.unwrap(topology.groups.first(where: \.isMQTTStore), "MQTT store")
         let (leader, others) = try script.roles(in: store.group)
         simulation.mqtt?.move(publisherTo: others[0], subscriberTo: others[1])
-        let usualDelay = simulation.plan.latency + simulation.plan.jitter
-        simulation.network.setSlowness(
-            Interval.milliseconds(50).nanoseconds / usualDelay.nanoseconds, others[0], leader)
+        let usualDelay = plan.latency + plan.jitter
+        network.setSlowness(Interval.milliseconds(50).nanoseconds / usualDelay.nanoseconds, others[0], leader)
         try script.sleep(.seconds(6))
-        simulation.network.healAll()
+        network.healAll()
     }
 
     /// Partitions a clean subscriber's node while the others acknowledge messages. The first time, the node returns
@@ -68,20 +66,20 @@ struct NetworkScenarios {
         for restartsOthers in [false, true] {
             try script.wait("a clean session has subscribed") { workload.steadyConnection != nil }
             let connection = try script.unwrap(workload.steadyConnection, "clean subscriber")
-            let others = simulation.nodes.filter { $0 != connection.process.node }
+            let others = nodes.filter { $0 != connection.process.node }
             for other in others { script.cut(connection.process.node, other) }
             try script.sleep(.seconds(2))
             for other in restartsOthers ? others : [] {
                 script.kill(other)
                 simulation.start(other)
             }
-            simulation.network.healAll()
+            network.healAll()
             try script.settle()
             try script.sleep(.seconds(1))
             if !connection.socket.isConnected { simulation.coverage.add(.mqttGap) }
         }
         let node = try script.unwrap(workload.steadyConnection?.process.node, "clean subscriber")
-        for other in simulation.nodes where other != node { script.cut(node, other) }
+        for other in nodes where other != node { script.cut(node, other) }
         try script.sleep(.seconds(4))
         for _ in 0..<10 {
             try script.require(
@@ -89,6 +87,6 @@ struct NetworkScenarios {
                 "\(node) serves MQTT clients without a majority")
             try script.sleep(.milliseconds(100))
         }
-        simulation.network.healAll()
+        network.healAll()
     }
 }

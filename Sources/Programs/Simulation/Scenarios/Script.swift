@@ -10,7 +10,7 @@ struct Script {
     func run(_ scenario: Scenario) {
         do {
             try wait("the cluster starts", within: .seconds(600), step: .milliseconds(250)) {
-                IdleQueues(simulation: simulation).missing.isEmpty && simulation.checker.confirmedCount > 0
+                IdleQueues(simulation: simulation).missing.isEmpty && simulation.queueChecker.confirmedCount > 0
             }
             try settle()
             let before = simulation.coverage[scenario.goal]
@@ -58,7 +58,7 @@ struct Script {
     /// Waits until all nodes are in contact, and every group has its leader and its voters.
     func settle() throws {
         try wait("the cluster is complete", within: .seconds(60), step: .milliseconds(250)) {
-            simulation.isUndisturbed && simulation.leaderlessGroup == nil && simulation.voteless == nil
+            simulation.isUndisturbed && simulation.health.leaderlessGroup == nil && simulation.health.voteless == nil
         }
     }
 
@@ -69,7 +69,7 @@ struct Script {
     }
 
     func state(of group: GroupID, on node: NodeID) throws -> ReplicaState {
-        try unwrap(process(node).shard(of: group).replicaState(of: group), "replica of \(group) on \(node)")
+        try unwrap(process(node).state(of: group), "replica of \(group) on \(node)")
     }
 
     func inspector(of group: GroupID, on node: NodeID) throws -> ShardInspector {
@@ -78,8 +78,8 @@ struct Script {
 
     /// Waits for a leader of the group, and returns it with all other nodes.
     func roles(in group: GroupID) throws -> (leader: NodeID, others: [NodeID]) {
-        try wait("\(group) has a leader") { simulation.leader(of: group) != nil }
-        let leader = try unwrap(simulation.leader(of: group), "leader")
+        try wait("\(group) has a leader") { simulation.cluster.leader(of: group) != nil }
+        let leader = try unwrap(simulation.cluster.leader(of: group), "leader")
         return (leader, simulation.nodes.filter { $0 != leader })
     }
 

@@ -42,7 +42,7 @@ struct ScriptedQueue {
         try script.wait("all nodes know the queue") {
             simulation.processes.allSatisfy { $0.broker.oldestTopology.queue(name, vhost: "/") != nil }
         }
-        record = try script.unwrap(simulation.checker.topology.queue(name, vhost: "/"), "queue")
+        record = try script.unwrap(simulation.topology.queue(name, vhost: "/"), "queue")
     }
 
     /// Requires that a client of `node` gets its messages confirmed in time.
@@ -63,7 +63,7 @@ struct ScriptedQueue {
     ///
     /// - Parameter onConfirm: gets the number of messages that a confirm covers.
     func publisher(on channel: SimulatedChannel, onConfirm: @escaping (Int) -> Void) -> (Int) -> Void {
-        let checker: Checker = script.simulation.checker
+        let checker = script.simulation.queueChecker
         let client = SimulatedAMQPClient(channel)
         client.onEvent = { event in
             guard case .answered(let messages, true) = event else { return }

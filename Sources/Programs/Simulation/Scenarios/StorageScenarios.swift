@@ -5,9 +5,9 @@ import StreamLog
 import Topology
 
 /// Scenarios in which a node cannot read something that it has stored.
-struct StorageScenarios {
+struct StorageScenarios: SimulationComponent {
     let script: Script
-    private var simulation: Simulation { script.simulation }
+    var simulation: Simulation { script.simulation }
 
     /// A leader cannot read an applied entry that one follower lacks, and is cut off from the follower that has it.
     func damageLeader() throws {
@@ -16,23 +16,23 @@ struct StorageScenarios {
         try queue.publish(through: NodeID(1))
         try script.settle()
         let (leader, others) = try script.roles(in: queue.group)
-        let lagging = others[Int(simulation.options.seed % 2)]
+        let lagging = others[Int(options.seed % 2)]
         script.kill(lagging)
         try queue.publish(through: leader)
         let entry = try newestMessages(of: queue, on: leader)
         // Later entries evict the entry from the cache.
-        try queue.fill(bytes: 3 * simulation.plan.shard.cacheLimit, through: leader)
+        try queue.fill(bytes: 3 * plan.shard.cacheLimit, through: leader)
         DiskDamage(simulation, on: leader).makeUnreadable(entry)
         let term = try script.state(of: queue.group, on: leader).term
         simulation.start(lagging)
         // The intact follower's requests for votes are slow, so it wins only if the leader waits.
-        let factor = 110_000_000 / (simulation.plan.latency + simulation.plan.jitter).nanoseconds
+        let factor = 110_000_000 / (plan.latency + plan.jitter).nanoseconds
         for node in others where node != lagging {
             script.cut(leader, node)
-            simulation.network.setSlowness(factor, node, lagging)
+            network.setSlowness(factor, node, lagging)
         }
         try queue.publish(through: lagging, invariant: invariant, within: .seconds(5))
-        let wins = simulation.checker.leaders.count {
+        let wins = simulation.raftChecker.leaders.count {
             $0.key.group == queue.group && $0.key.term > term && $0.value == leader
         }
         try script.require(wins <= 1, invariant: invariant, "\(leader) was elected \(wins) more times")
@@ -73,13 +73,13 @@ struct StorageScenarios {
     func stallStreamFollower() throws {
         let streams = try script.unwrap(simulation.streams, "stream workload")
         try script.wait("the stream is read") { streams.slowestConsumer(of: "stream-0") ?? 0 > 0 }
-        let group = try script.unwrap(simulation.checker.topology.queue("stream-0", vhost: "/"), "stream").group
+        let group = try script.unwrap(topology.queue("stream-0", vhost: "/"), "stream").group
         let (leader, others) = try script.roles(in: group)
-        let isCut = simulation.options.seed.isMultiple(of: 2)
+        let isCut = options.seed.isMultiple(of: 2)
         try script.wait("a consumer reads from the follower") { streams.holdConsumers(of: "stream-0", on: others[0]) }
-        let end = simulation.now + .seconds(25)
+        let end = now + .seconds(25)
         if isCut { script.cut(leader, others[0]) } else { try script.process(others[0]).diskStalledUntil = end }
-        while simulation.now < end {
+        while now < end {
             let offset = streams.checker.models[group]?.status.nextOffset ?? 0
             try script.wait("all consumers reach \(offset)", invariant: "consumer progress", within: .seconds(5)) {
                 streams.slowestConsumer(of: "stream-0") ?? 0 >= offset
@@ -87,22 +87,22 @@ struct StorageScenarios {
             try script.sleep(.milliseconds(500))
         }
         guard isCut else { return }
-        simulation.network.heal(leader, others[0])
-        simulation.network.heal(others[0], leader)
+        network.heal(leader, others[0])
+        network.heal(others[0], leader)
     }
 
     /// All nodes lose power just after a snapshot has released log entries to which a stream's files refer.
     func losePowerAfterStreamSnapshots() throws {
         try script.wait("the stream is read") { simulation.streams?.slowestConsumer(of: "stream-0") ?? 0 > 0 }
-        let group = try script.unwrap(simulation.checker.topology.queue("stream-0", vhost: "/"), "stream").group
+        let group = try script.unwrap(topology.queue("stream-0", vhost: "/"), "stream").group
         for _ in 1...2 {
             let leader = try script.roles(in: group).leader
             let last = try script.state(of: group, on: leader).lastIndex
             try script.wait("a snapshot releases new entries", within: .seconds(120)) {
                 try script.inspector(of: group, on: leader).base(of: group) > last
             }
-            for node in simulation.nodes { simulation.crash(node, isMachine: true) }
-            for node in simulation.nodes { simulation.start(node) }
+            for node in nodes { simulation.crash(node, isMachine: true) }
+            for node in nodes { simulation.start(node) }
             try script.settle()
         }
     }
@@ -111,7 +111,7 @@ struct StorageScenarios {
     /// has to install that snapshot.
     func restartAfterTrim() throws {
         try script.wait("retention applies") { simulation.coverage[.streamTrim] > 0 }
-        let group = try script.unwrap(simulation.checker.topology.queue("stream-1", vhost: "/"), "stream").group
+        let group = try script.unwrap(topology.queue("stream-1", vhost: "/"), "stream").group
         let (leader, others) = try script.roles(in: group)
         let lastOfFollower = try script.state(of: group, on: others[0]).lastIndex
         script.kill(others[0])
@@ -132,7 +132,7 @@ struct StorageScenarios {
         simulation.start(leader)
         simulation.start(others[0])
         try script.wait("two nodes serve the stream", invariant: "liveness", within: .seconds(8)) {
-            simulation.leader(of: group) != nil
+            cluster.leader(of: group) != nil
         }
     }
 }

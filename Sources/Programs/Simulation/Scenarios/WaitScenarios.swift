@@ -6,7 +6,7 @@ import Replication
 import Topology
 
 /// Scenarios that bound how long the clients of healthy nodes wait.
-struct WaitScenarios {
+struct WaitScenarios: SimulationComponent {
     static let invariant = "bounded waits"
     static let slowSync = Interval.milliseconds(20)
     /// Bytes per second.
@@ -30,10 +30,10 @@ struct WaitScenarios {
     }
 
     let script: Script
-    private var simulation: Simulation { script.simulation }
+    var simulation: Simulation { script.simulation }
 
     private func begin(on node: NodeID, _ request: @escaping Request) throws -> Timing {
-        let (process, timing, began) = (try script.process(node), Timing(), simulation.now)
+        let (process, timing, began) = (try script.process(node), Timing(), now)
         process.loop(after: .zero) { [unowned process] in
             guard let channel = process.clients.openChannel() else { return }
             request(channel) {
@@ -70,8 +70,8 @@ struct WaitScenarios {
     }
 
     private func replace(_ name: String) throws -> Request {
-        let old = try script.unwrap(simulation.checker.topology.queue(name, vhost: "/"), "queue \(name)")
-        simulation.checker.deleted(old.group)
+        let old = try script.unwrap(simulation.topology.queue(name, vhost: "/"), "queue \(name)")
+        queueChecker.deleted(old.group)
         return { channel, done in
             channel.process.broker.propose(.deleteQueue(vhost: "/", name: name, expected: old.id)) { _ in
                 declare(name)(channel, done)
@@ -89,7 +89,7 @@ struct WaitScenarios {
         try finish(begin(on: NodeID(1), declare(replaced)), "a declaration", within: Self.usualLimit)
 
         func timeRequests(through node: NodeID, _ occasion: String, limit: Interval, fenced: Interval) throws {
-            let unique = "\(FreshQueues.prefix)\(simulation.now.nanoseconds)"
+            let unique = "\(FreshQueues.prefix)\(now.nanoseconds)"
             let requests: [(name: String, request: Request, limit: Interval)] = [
                 ("a new binding", bind(queue, key: unique), fenced),
                 ("an existing binding", bind(queue, key: "old"), limit),
@@ -108,8 +108,8 @@ struct WaitScenarios {
             for group in [GroupID.topology, queue.group] {
                 try script.settle()
                 let (victim, others) = try script.roles(in: group)
-                let survivor = others[Int(simulation.random.next(below: 2))]
-                try script.sleep(simulation.some(.milliseconds(1), .milliseconds(100)))
+                let survivor = others[Int(random.next(below: 2))]
+                try script.sleep(some(.milliseconds(1), .milliseconds(100)))
                 try inject(fault, on: victim)
                 try timeRequests(
                     through: survivor, "after a \(fault) of \(victim)",
@@ -138,10 +138,10 @@ struct WaitScenarios {
         case .kill: script.kill(node)
         case .pause: process.pause(for: .seconds(2))
         case .stop:
-            process.shard.balancer.handOver(now: simulation.now)
+            process.shard.balancer.handOver(now: now)
             process.setNeedsFlush()
             try script.wait("\(node) leads nothing") { process.shard.balancer.ledGroups == 0 }
-            simulation.exit(process)
+            faults.exit(process)
             try script.wait("\(node) has exited", step: .milliseconds(1)) { !process.isAlive }
         }
     }
@@ -183,17 +183,17 @@ struct WaitScenarios {
         let repeats = [exchange, bind(queue, key: "old"), declare(name)]
         for request in repeats { try finish(begin(on: NodeID(1), request), "a declaration", within: .seconds(1)) }
         try script.settle()
-        let applied = simulation.checker.topology.lastApplied
-        for node in simulation.nodes {
+        let applied = simulation.topology.lastApplied
+        for node in nodes {
             for request in repeats { try finish(begin(on: node, request), "a repetition", within: Self.slowSync / 2) }
         }
-        try require(simulation.checker.topology.lastApplied == applied, "a repeated declaration was written")
+        try require(simulation.topology.lastApplied == applied, "a repeated declaration was written")
 
         let (leader, others) = try script.roles(in: .topology)
         let (second, behind) = (others[0], others[1])
         func setCut(_ isCut: Bool) {
             for (from, to) in [leader, second].flatMap({ [($0, behind), (behind, $0)] }) {
-                if isCut { simulation.network.cut(from, to) } else { simulation.network.heal(from, to) }
+                if isCut { network.cut(from, to) } else { network.heal(from, to) }
             }
         }
         setCut(true)
@@ -212,7 +212,6 @@ struct WaitScenarios {
         try script.sleep(.milliseconds(100))
         setCut(false)
         for timing in timings { try finish(timing, "a declaration after a deletion", within: .seconds(5)) }
-        let topology = simulation.checker.topology
         try require(
             topology.exchange(name, vhost: "/") != nil && binds("old", in: topology),
             "\(behind) answered a declaration that had no effect after a deletion")
@@ -222,14 +221,14 @@ struct WaitScenarios {
     func timeQuietQueueBesideBusyOnes() throws {
         let leader = NodeID(1)
         let quiet = try ScriptedQueue(script)
-        let end = simulation.now + .seconds(9)
+        let end = now + .seconds(9)
         for number in 1...3 {
             let busy = try ScriptedQueue(script, name: "\(ScriptedQueue.name)-\(number)")
             _ = try begin(on: leader) { channel, done in keepBusy(busy, on: channel, until: end, done) }
         }
         try script.sleep(.seconds(6))
         var waits: [Interval] = []
-        while simulation.now < end {
+        while now < end {
             let timing = try begin(on: leader, publish(to: quiet))
             waits.append(try finish(timing, "a publish to a quiet queue", within: .milliseconds(1_500)))
         }
@@ -246,8 +245,8 @@ struct WaitScenarios {
         var unconfirmed = 0
         let send = queue.publisher(on: channel) { unconfirmed -= $0 }
         func turn() {
-            guard simulation.now < end || unconfirmed > 0 else { return done() }
-            if simulation.now < end && unconfirmed < 100 {
+            guard now < end || unconfirmed > 0 else { return done() }
+            if now < end && unconfirmed < 100 {
                 unconfirmed += 1
                 send(Int(Self.slowRate / 100))
             }

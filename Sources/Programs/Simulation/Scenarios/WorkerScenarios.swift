@@ -39,12 +39,12 @@ struct WorkerScenarios {
             let losesWorker = round == 0
             switch round / 2 {
             case 0: script.kill(leader)
-            case 1: simulation.cut(others.flatMap { [($0, leader), (leader, $0)] }, for: .seconds(2))
+            case 1: simulation.faults.cut(others.flatMap { [($0, leader), (leader, $0)] }, for: .seconds(2))
             default: try script.process(leader).pause(for: .seconds(2))
             }
             if losesWorker { worker = try start(on: others[1], queue, prefetch: 1) }
             try script.wait("the queue is drained", invariant: "liveness") {
-                simulation.checker.models[queue.group]?.live.isEmpty == true
+                simulation.queueChecker.models[queue.group]?.live.isEmpty == true
             }
             try script.require(
                 losesWorker || worker.received.count == Self.backlog && worker.redelivered == 0, invariant: "dedup",
@@ -78,7 +78,7 @@ struct WorkerScenarios {
             try script.wait("the standby takes over", invariant: "liveness") { !standby.received.isEmpty }
             let before = worker.received.count
             try script.wait("the queue is drained", invariant: "liveness") {
-                simulation.checker.models[queue.group]?.live.isEmpty == true
+                simulation.queueChecker.models[queue.group]?.live.isEmpty == true
             }
             try script.settle()
             // Later messages may be assigned to the worker anew.
@@ -100,7 +100,7 @@ struct WorkerScenarios {
         script.kill(leader)
         let next = try start(on: others[0], queue, prefetch: 1)
         try script.wait("the queue is drained", invariant: "liveness") {
-            simulation.checker.models[queue.group]?.live.isEmpty == true
+            simulation.queueChecker.models[queue.group]?.live.isEmpty == true
         }
         try script.require(
             next.redelivered <= 1, invariant: "one message in doubt", "\(next.redelivered) messages were redelivered")
@@ -111,7 +111,9 @@ struct WorkerScenarios {
 
     private func dismiss(_ workers: [Worker], from queue: ScriptedQueue) throws {
         for worker in workers { worker.process.loop(after: .zero) { worker.client.take()?.close {} } }
-        try script.wait("the workers have left") { simulation.checker.models[queue.group]?.machine.consumerCount == 0 }
+        try script.wait("the workers have left") {
+            simulation.queueChecker.models[queue.group]?.machine.consumerCount == 0
+        }
     }
 
     private func start(on node: NodeID, _ queue: ScriptedQueue, prefetch: Int) throws -> Worker {
@@ -124,7 +126,7 @@ struct WorkerScenarios {
                 let client = SimulatedAMQPClient(channel)
                 client.onEvent = { [weak worker] event in
                     guard case .delivered(let delivery, _) = event,
-                        let message = simulation.checker.delivered(
+                        let message = simulation.queueChecker.delivered(
                             queue.group, by: process, consumer, isRedelivered: delivery.isRedelivered, delivery.body)
                     else { return }
                     worker?.received.append(message)

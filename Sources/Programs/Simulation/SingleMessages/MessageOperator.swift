@@ -8,7 +8,7 @@ import Topology
 
 /// Browses queues at their leaders, and edits or moves the listed messages through any node. In the final phase it only
 /// repeats interrupted moves, unless the run abandons them.
-struct MessageOperator {
+struct MessageOperator: SimulationComponent {
     unowned let simulation: Simulation
 
     /// The tenant that filters select.
@@ -18,31 +18,30 @@ struct MessageOperator {
 
     /// Whether moves are deduplicated by receipts instead of numbers, as in a cluster with nodes of release 0.3.0.
     private var usesReceipts: Bool {
-        [.lapsedReservationLost, .receiptsIgnored].contains(simulation.plant)
-            || [1, 3].contains(simulation.options.seed % 8)
+        [.lapsedReservationLost, .receiptsIgnored].contains(plant) || [1, 3].contains(options.seed % 8)
     }
 
     /// The leader finishes an abandoned move that has a number. The reservation of any other lapses after a minute.
-    private var abandonsMoves: Bool { simulation.plant == .lapsedReservationLost || simulation.options.seed % 4 >= 2 }
+    private var abandonsMoves: Bool { plant == .lapsedReservationLost || options.seed % 4 >= 2 }
 
     func start() {
-        simulation.scheduler.after(.milliseconds(10 + simulation.random.next(below: 100))) {
-            let name = simulation.random.pick("q1", "q1", "q2", "q2", "q3", "q4")
-            if let queue = simulation.checker.topology.queue(name, vhost: "/") { turn(queue) }
+        scheduler.after(.milliseconds(10 + random.next(below: 100))) {
+            let name = random.pick("q1", "q1", "q2", "q2", "q3", "q4")
+            if let queue = simulation.topology.queue(name, vhost: "/") { turn(queue) }
             start()
         }
     }
 
     private func turn(_ queue: QueueRecord) {
-        guard let model = simulation.checker.models[queue.group] else { return }
+        guard let model = queueChecker.models[queue.group] else { return }
         let reserved = model.live.filter { $0.value.reservation != nil }.sorted { $0.key < $1.key }
-        if !abandonsMoves, let oldest = reserved.first, simulation.random.oneIn(3) {
+        if !abandonsMoves, let oldest = reserved.first, random.oneIn(3) {
             var selection = MessageSelection(state: model.status(of: oldest.value))
             selection.ids = reserved.map { MessageID(rawValue: $0.key) }
             return browse(queue, selection) { [selection] in move($0, from: queue, in: selection.state) }
         }
-        guard simulation.hasFaults else { return }
-        guard !simulation.random.oneIn(10) else { return cancel(in: queue) }
+        guard hasFaults else { return }
+        guard !random.oneIn(10) else { return cancel(in: queue) }
         let selection = drawSelection(model)
         browse(queue, selection) { act(on: $0, of: queue, in: selection.state) }
     }
@@ -55,10 +54,10 @@ struct MessageOperator {
         let present = MessageStatus.allCases.filter { status in
             model.live.values.contains { model.status(of: $0) == status }
         }
-        var selection = MessageSelection(state: simulation.random.element(of: present) ?? .ready)
-        if simulation.random.oneIn(4), let id = simulation.random.element(of: ids) { selection.after = id }
-        if simulation.random.oneIn(4) { selection.ids = ids.filter { _ in simulation.random.oneIn(2) } }
-        if simulation.random.oneIn(4) { selection.filter = "tenant = '\(Self.tenant)'" }
+        var selection = MessageSelection(state: random.element(of: present) ?? .ready)
+        if random.oneIn(4), let id = random.element(of: ids) { selection.after = id }
+        if random.oneIn(4) { selection.ids = ids.filter { _ in random.oneIn(2) } }
+        if random.oneIn(4) { selection.filter = "tenant = '\(Self.tenant)'" }
         return selection
     }
 
@@ -67,16 +66,16 @@ struct MessageOperator {
         _ queue: QueueRecord, _ selection: MessageSelection, _ use: @escaping ([BrowsedMessage]) -> Void
     ) {
         let group = queue.group
-        let leaders = simulation.processes.filter { $0.shard(of: group).replicaState(of: group)?.isServing ?? false }
-        guard let process = simulation.random.element(of: leaders),
-            let since = simulation.checker.models[group]?.work.jobs.statuses.count
+        let leaders = processes.filter { $0.serves(group) }
+        guard let process = random.element(of: leaders),
+            let since = queueChecker.models[group]?.work.jobs.statuses.count
         else { return }
-        guard let scan = try? MessageScan(selection, goal: .bodies, limit: simulation.random.pick(1, 3, 100)) else {
-            return simulation.fail("listings", "\(selection) was refused")
+        guard let scan = try? MessageScan(selection, goal: .bodies, limit: random.pick(1, 3, 100)) else {
+            return fail("listings", "\(selection) was refused")
         }
         advance(scan, of: group, at: process) { [unowned process] page in
-            simulation.checker.checkPage(page, of: group, selection, since: since)
-            simulation.checker.checkUnchanged(group, at: process)
+            queueChecker.checkPage(page, of: group, selection, since: since)
+            queueChecker.checkUnchanged(group, at: process)
             use(page.messages)
         }
     }
@@ -101,18 +100,18 @@ struct MessageOperator {
     /// Makes a request at any node that knows the queues, and waits for it for a random time.
     private func request(about queues: QueueRecord..., use: @escaping (SimulatedProcess, @escaping () -> Bool) -> Void)
     {
-        guard let process = simulation.process(simulation.anyNode) else { return }
-        let deadline = simulation.now + .milliseconds(simulation.random.pick(5, 500, 2_000))
+        guard let process = simulation.process(anyNode) else { return }
+        let deadline = now + .milliseconds(random.pick(5, 500, 2_000))
         process.loop(after: .zero) { [unowned process] in
             let topology = process.broker.oldestTopology
             guard process.isAnnounced, queues.allSatisfy({ topology.queue(group: $0.group) != nil }) else { return }
             simulation.countOperation()
-            use(process) { simulation.now < deadline }
+            use(process) { now < deadline }
         }
     }
 
     private func cancel(in queue: QueueRecord) {
-        let text = "k\(simulation.random.next(below: JobProfile.keyCount))"
+        let text = "k\(random.next(below: JobProfile.keyCount))"
         request(about: queue) { process, isAwaited in
             guard let key = JobKey(text: text, of: queue, in: process.broker.oldestTopology) else { return }
             MessageEditor(process.broker.loop, queue: queue.group).cancel(key, while: isAwaited) { _ in }
@@ -121,12 +120,12 @@ struct MessageOperator {
 
     private func act(on found: [BrowsedMessage], of queue: QueueRecord, in listed: MessageStatus) {
         // The model does not follow the recall of dead letters that are on their way to an exchange.
-        let forwardsLetters = simulation.plan.profile(of: queue.name).arguments["x-dead-letter-exchange"] != nil
-        guard simulation.hasFaults, listed != .parked || !forwardsLetters else { return }
+        let forwardsLetters = plan.profile(of: queue.name).arguments["x-dead-letter-exchange"] != nil
+        guard hasFaults, listed != .parked || !forwardsLetters else { return }
         // The queue must skip unacknowledged messages, unless they are requeued before the edit.
         let status = listed == .unacknowledged ? .ready : listed
         let messages = Array(found.prefix(5))
-        switch simulation.random.next(below: 8) {
+        switch random.next(below: 8) {
         case 0: edit(.delete, messages, of: queue, in: status)
         case 1, 2: edit(.makeReady, messages, of: queue, in: status)
         case 3..<7: beginMove(messages.filter { !abandonsMoves || !$0.isReserved }, from: queue, in: status)
@@ -147,19 +146,19 @@ struct MessageOperator {
 
     /// Returns nil in runs in which a destination may lose confirmed messages.
     private func destination(of queue: QueueRecord) -> QueueRecord? {
-        guard !simulation.plan.disks.losesEntries, let name = Self.destinations[queue.name] else { return nil }
-        return simulation.checker.topology.queue(name, vhost: "/")
+        guard !plan.disks.losesEntries, let name = Self.destinations[queue.name] else { return nil }
+        return simulation.topology.queue(name, vhost: "/")
     }
 
     private func order(from queue: QueueRecord, to target: QueueRecord) -> MoveOrder {
-        MoveOrder(destination: target.id, address: .init(from: queue, to: target, in: simulation.checker.topology))
+        MoveOrder(destination: target.id, address: .init(from: queue, to: target, in: simulation.topology))
     }
 
     private func beginMove(_ messages: [BrowsedMessage], from queue: QueueRecord, in status: MessageStatus) {
-        guard let target = destination(of: queue), simulation.checker.models[target.group]?.live.count ?? 0 < 60 else {
+        guard let target = destination(of: queue), queueChecker.models[target.group]?.live.count ?? 0 < 60 else {
             return
         }
-        guard !simulation.random.oneIn(6) else {
+        guard !random.oneIn(6) else {
             // Only the first step of the move is sent, as if its node died afterwards.
             let action: MessageEdit.Action =
                 usesReceipts ? .reserve(destination: target.id) : .beginMove(order(from: queue, to: target))
@@ -183,21 +182,19 @@ struct MessageOperator {
                     id: message.id, publishedAt: message.publishedAt, checksum: message.checksum, from: queue)
                 return moving
             }
-            if moving.count < messages.count {
-                simulation.fail("listings", "a message of \(queue.name) cannot be moved")
-            }
+            if moving.count < messages.count { fail("listings", "a message of \(queue.name) cannot be moved") }
             var mover = MessageMover(process.broker.loop, from: queue, in: status, order)
             mover.asksForNumbers = !usesReceipts
             mover.move(moving, while: isAwaited) { _ in }
-            if simulation.plan.newLeaderFaultOdds > 0 && simulation.random.oneIn(16) { interrupt(process.node) }
+            if plan.newLeaderFaultOdds > 0 && random.oneIn(16) { interrupt(process.node) }
         }
     }
 
     /// Injects a fault within about the time that a move takes.
     private func interrupt(_ node: NodeID) {
-        let commit = simulation.plan.sync + (simulation.plan.latency + simulation.plan.jitter) * 3
-        simulation.scheduler.after(Interval(nanoseconds: simulation.random.next(below: 4 * commit.nanoseconds))) {
-            if simulation.hasFaults && simulation.now >= simulation.faultsPausedUntil { simulation.hit(node) }
+        let commit = plan.sync + (plan.latency + plan.jitter) * 3
+        scheduler.after(Interval(nanoseconds: random.next(below: 4 * commit.nanoseconds))) {
+            if faults.isActive { faults.hit(node) }
         }
     }
 }

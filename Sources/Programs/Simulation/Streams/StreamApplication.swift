@@ -52,8 +52,7 @@ final class StreamApplication {
     var unfinishedWork: String? {
         guard connection != nil else { return "a client of \(stream) is not connected" }
         if let first = unconfirmed.first { return "message \(first) of \(reference) to \(stream) is not confirmed" }
-        guard role == .consumer || isActiveMember,
-            let group = simulation.checker.topology.queue(stream, vhost: "/")?.group,
+        guard role == .consumer || isActiveMember, let group = simulation.topology.queue(stream, vhost: "/")?.group,
             let status = workload.checker.models[group]?.status, max(nextOffset, status.firstOffset) < status.nextOffset
         else { return nil }
         return
@@ -135,13 +134,13 @@ final class StreamApplication {
     }
 
     /// Whether the client's node is the stranded witness of a rollback, whose log the cluster has discarded.
-    private var isStranded: Bool { connection?.process.node == simulation.strays.stranded }
+    private var isStranded: Bool { connection?.process.node == simulation.directories.stranded }
 
     func confirmed(_ number: UInt64) {
         guard let index = unconfirmed.firstIndex(of: number) else { return }
         unconfirmed.remove(at: index)
         // A deleted stream confirms what it has not stored.
-        if simulation.abandoned.isEmpty { workload.checker.confirmed(published[Int(number) - 1]) }
+        if simulation.queueChecker.abandoned.isEmpty { workload.checker.confirmed(published[Int(number) - 1]) }
     }
 
     func received(_ message: Bytes, at offset: UInt64) {

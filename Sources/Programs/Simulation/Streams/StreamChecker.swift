@@ -23,7 +23,7 @@ final class StreamChecker {
         random = SeededRandom(seed: simulation.options.seed ^ 0x57_EA3)
     }
 
-    private var topology: Topology { simulation.checker.topology }
+    private var topology: Topology { simulation.topology }
     private func fail(_ invariant: String, _ detail: String) { simulation.fail(invariant, detail) }
 
     // MARK: Committed entries
@@ -111,7 +111,7 @@ final class StreamChecker {
     /// A snapshot releases log entries, so the files must survive a power failure with all of their records.
     func snapshotDurable(_ group: GroupID, at index: LogIndex, of process: SimulatedProcess, isInstalled: Bool) {
         guard let model = models[group], Int(index.rawValue) <= model.ends.count, model.machine.stream != nil,
-            process.shard(of: group).replicaState(of: group) != nil
+            process.state(of: group) != nil
         else { return }
         if isInstalled { simulation.coverage.add(.streamTransfer) }
         guard !damagedStores.contains(process.shard.store), !simulation.isSuspect(process.node) else { return }
@@ -126,8 +126,8 @@ final class StreamChecker {
     /// Describes a record that a node's files lack although its snapshot covers it, or with `isFinal`, any record.
     func fault(of process: SimulatedProcess, isFinal: Bool) -> String? {
         for (group, model) in models.sorted(by: { $0.key < $1.key })
-        where process.shard(of: group).replicaState(of: group) != nil {
-            let base = Int(process.shard(of: group).inspector.base(of: group).rawValue)
+        where process.state(of: group) != nil {
+            let base = Int(process.base(of: group).rawValue)
             let end = isFinal ? .max : model.ends.prefix(base).last ?? 0
             if let offset = model.firstFault(on: process.disk.copy(), of: group, before: end) {
                 return "\(process.node) lacks offset \(offset) of \(group)"

@@ -62,9 +62,7 @@ final class StreamReplicaChecker {
     /// Checks a node that is about to delete all of its files of a stream.
     func willRemove(_ group: GroupID, on node: NodeID) {
         // The other copies may have been lost with most of the disks, after the member had left.
-        guard simulation.checker.topology.queue(group: group) != nil, !simulation.plan.disks.losesEntries else {
-            return
-        }
+        guard simulation.topology.queue(group: group) != nil, !simulation.plan.disks.losesEntries else { return }
         simulation.coverage.add(.streamRemoval)
         let last = lastCopies(of: group, on: node, among: simulation.nodes)
         if !last.isEmpty { simulation.fail("last copy", "\(node) deletes the only copy of \(last) of \(group)") }

@@ -120,7 +120,7 @@ final class StreamWorkload {
             let members = others == record.members ? (others + [node]).sorted() : others
             guard let leader = simulation.pick(members) else { return }
             // Readers and the scrub repair random damage within a second, so it would rarely coincide with a removal.
-            if members.count < record.members.count { damage(simulation.damagedNode, in: record.group) }
+            if members.count < record.members.count { damage(simulation.faults.damagedNode, in: record.group) }
             simulation.trace.log("\(name) is to have the members \(members)")
             _ = process.propose(.setQueueMembers(record.id, members, preferredLeader: leader))
         }
@@ -157,7 +157,7 @@ final class StreamWorkload {
     /// Where streams shrink to one member, damage must leave a copy on a member that is not leaving.
     private func canSpare(_ node: NodeID, in group: GroupID) -> Bool {
         simulation.options.streamMemberChanges == nil
-            || replicas.lastCopies(of: group, on: node, among: simulation.members(of: group)).isEmpty
+            || replicas.lastCopies(of: group, on: node, among: simulation.cluster.members(of: group)).isEmpty
     }
 
     // MARK: The final phase

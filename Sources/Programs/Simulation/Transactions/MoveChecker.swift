@@ -24,7 +24,7 @@ final class MoveChecker {
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
-    private var checker: Checker { simulation.checker }
+    private var checker: QueueChecker { simulation.queueChecker }
 
     func begin(jobs: [UInt64]) -> Move {
         let move = Move(jobs: jobs)
@@ -55,7 +55,7 @@ final class MoveChecker {
 
     /// Checks that an abandoned commit which has stored its results also settles its jobs, unless there is a fault.
     func abandoned(_ move: Move, on process: SimulatedProcess) {
-        let since = Instant(nanoseconds: simulation.now.nanoseconds - min(simulation.now.nanoseconds, 1_000_000_000))
+        let since = simulation.ago(.seconds(1))
         simulation.scheduler.after(.seconds(1)) { [unowned self, weak process] in
             guard process?.isAlive == true, simulation.isUndisturbed, simulation.areLiveNodesCalm(since: since),
                 move.results.allSatisfy(isStored)

@@ -33,7 +33,7 @@ final class TransactionWorkload {
         queue == jobs || !isDraining && targets.contains(queue)
     }
 
-    func queue(_ name: String) -> QueueRecord? { simulation.checker.topology.queue(name, vhost: "/") }
+    func queue(_ name: String) -> QueueRecord? { simulation.topology.queue(name, vhost: "/") }
 
     func start() {
         simulation.scheduler.after(.milliseconds(1 + random.next(below: 60))) { [unowned self] in
@@ -99,7 +99,7 @@ final class TransactionWorkload {
     }
 
     private func publishJob(on channel: SimulatedChannel) {
-        let checker: Checker = simulation.checker
+        let checker = simulation.queueChecker
         guard let group = queue(Self.jobs)?.group, checker.models[group]?.owedCount ?? 0 < Self.backlogLimit else {
             return
         }
@@ -113,7 +113,7 @@ final class TransactionWorkload {
         for queue in Self.targets.compactMap(self.queue) {
             channel.ask(.basicGet(BasicGet(queue: queue.name))) { [unowned simulation, unowned channel] heard in
                 guard case .basicGetOk(let got) = heard.method else { return }
-                simulation.checker.delivered(
+                simulation.queueChecker.delivered(
                     queue.group, by: channel.process, SimulatedConsumer("", prefetch: 1),
                     isRedelivered: got.redelivered, heard.body)
                 channel.send(.basicAck(BasicAck(deliveryTag: got.deliveryTag)))

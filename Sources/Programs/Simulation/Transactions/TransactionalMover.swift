@@ -64,7 +64,7 @@ final class TransactionalMover {
         switch event {
         case .delivered(let delivery, let isRedelivered, let body):
             guard let queue = workload.queue(TransactionWorkload.jobs),
-                let message = simulation.checker.delivered(
+                let message = simulation.queueChecker.delivered(
                     queue.group, by: process, SimulatedConsumer("mover", prefetch: Self.prefetch),
                     isRedelivered: isRedelivered, body)
             else { return }

@@ -7,7 +7,7 @@ import Topology
 
 /// Pauses work queues, changes their policies, and requeues or deletes parked messages, through any node. In the final
 /// phase it only ends long pauses and frees the groups that a parked message blocks.
-struct WorkQueueOperator {
+struct WorkQueueOperator: SimulationComponent {
     unowned let simulation: Simulation
 
     /// In milliseconds.
@@ -15,8 +15,8 @@ struct WorkQueueOperator {
     private static let principal = Principal(name: "guest", tags: [])
 
     func start() {
-        simulation.scheduler.after(.milliseconds(20 + simulation.random.next(below: 160))) {
-            if let process = simulation.process(simulation.anyNode) {
+        scheduler.after(.milliseconds(20 + random.next(below: 160))) {
+            if let process = simulation.process(anyNode) {
                 process.loop(after: .zero) { [unowned process] in turn(process) }
             }
             start()
@@ -24,9 +24,9 @@ struct WorkQueueOperator {
     }
 
     private func turn(_ process: SimulatedProcess) {
-        let name = simulation.random.pick("q1", "q2", "q3")
+        let name = random.pick("q1", "q2", "q3")
         guard process.isAnnounced, let queue = process.broker.oldestTopology.queue(name, vhost: "/"),
-            let model = simulation.checker.models[queue.group]
+            let model = queueChecker.models[queue.group]
         else { return }
         let operations = Operations(Access(process.broker.loop, Self.principal, vhost: "/"), within: .seconds(2))
         let isStopped = model.work.pausedUntil > model.time + Self.longestTimedPause
@@ -44,29 +44,27 @@ struct WorkQueueOperator {
             if isGroupParked { unpark(.purgeDeadLetters) }
             return
         }
-        let profile = simulation.plan.profile(of: name)
-        switch simulation.random.next(below: 20) {
+        let profile = plan.profile(of: name)
+        switch random.next(below: 20) {
         case 0..<10 where isStopped: pause(until: .zero)
         case 0: pause(until: QueueMachine.indefinitely)
-        case 1: pause(until: WallTime(milliseconds: model.time + simulation.random.next(below: Self.longestTimedPause)))
-        case 10..<13 where simulation.plant == nil: changePolicy(of: name, profile.grouping, process)
+        case 1: pause(until: WallTime(milliseconds: model.time + random.next(below: Self.longestTimedPause)))
+        case 10..<13 where plant == nil: changePolicy(of: name, profile.grouping, process)
         case 13..<15: take(from: name, process)
         case 15... where model.machine.messagesDead > 0 && profile.arguments["x-dead-letter-exchange"] == nil:
-            unpark(simulation.random.pick(.purgeDeadLetters, .reviveDeadLetters))
+            unpark(random.pick(.purgeDeadLetters, .reviveDeadLetters))
         default: break
         }
     }
 
     private func changePolicy(of name: String, _ grouping: Grouping, _ process: SimulatedProcess) {
-        var fields: [(String, TopologyValue)] = QueueProfile.limits(isGrouped: grouping != .never, &simulation.random)
+        var fields: [(String, TopologyValue)] = QueueProfile.limits(isGrouped: grouping != .never, &random)
             .map { ($0.name, .int($0.value)) }
-        if grouping == .byPolicy {
-            fields.append(("group-by", .string(simulation.random.pick("header:key", "header:tenant"))))
-        }
+        if grouping == .byPolicy { fields.append(("group-by", .string(random.pick("header:key", "header:tenant")))) }
         let policy = PolicyRecord(
             kind: .user, vhost: "/", name: name, pattern: "^\(name)$", scope: .queues,
             definition: TopologyArguments(fields))
-        let clears = fields.isEmpty || simulation.random.oneIn(4)
+        let clears = fields.isEmpty || random.oneIn(4)
         process.broker.propose(clears ? .deletePolicy(.user, vhost: "/", name: name) : .putPolicy(policy)) {
             if case .success = $0 { simulation.coverage.add(.limitPolicy) }
         }

@@ -10,7 +10,7 @@ import Topology
 /// unbinding is answered, a message is published through some node. It has to reach that queue exactly if the queue is
 /// bound. The first queue keeps the route from being empty, which would make the broker confirm its metadata first.
 /// Some rounds cut a node off before the binding, and publish through that node.
-final class BindingRounds {
+final class BindingRounds: SimulationComponent {
     private static let first = FreshQueues.prefix + "first"
     private static let second = FreshQueues.prefix + "second"
     private static let exchange = "amq.direct"
@@ -19,20 +19,18 @@ final class BindingRounds {
     /// After this time a round that has lost its channel or its node is abandoned.
     private static let roundTimeout = Interval.seconds(5)
 
-    private unowned let simulation: Simulation
+    unowned let simulation: Simulation
     private var round = 0
     private var nextRound = Instant.zero
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
     func turn() {
-        guard simulation.now >= nextRound, simulation.isUndisturbed,
-            let process = simulation.process(simulation.anyNode)
-        else { return }
+        guard now >= nextRound, simulation.isUndisturbed, let process = simulation.process(anyNode) else { return }
         process.loop(after: .zero) { [self] in
             guard let channel = process.clients.openChannel() else { return }
             round += 1
-            nextRound = simulation.now + BindingRounds.roundTimeout
+            nextRound = now + BindingRounds.roundTimeout
             run(key: "round-\(round)", on: channel)
         }
     }
@@ -41,7 +39,7 @@ final class BindingRounds {
         let first = BindingRounds.first
         let second = BindingRounds.second
         let exchange = BindingRounds.exchange
-        for name in [first, second] where simulation.checker.topology.queue(name, vhost: "/") == nil {
+        for name in [first, second] where topology.queue(name, vhost: "/") == nil {
             channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true))) { _ in }
         }
         channel.ask(.queueBind(QueueBind(queue: first, exchange: exchange, routingKey: key))) { [self] _ in
@@ -62,11 +60,11 @@ final class BindingRounds {
             isBound
             ? .queueBind(QueueBind(queue: queue, exchange: exchange, routingKey: key))
             : .queueUnbind(QueueUnbind(queue: queue, exchange: exchange, routingKey: key))
-        let asked = simulation.now
+        let asked = now
         let isolated = isBound ? isolateNode(otherThan: channel.process.node) : nil
         channel.ask(method) { [self] _ in
             let holds = isolated != nil || holdsEverywhere(asked: asked)
-            guard holds, let process = simulation.process(isolated ?? simulation.anyNode) else { return next() }
+            guard holds, let process = simulation.process(isolated ?? anyNode) else { return next() }
             process.loop(after: .zero) { [self] in
                 publish(key: key, through: process, expecting: isBound) {
                     if channel.isOpen { channel.process.loop(after: .zero, next) }
@@ -77,31 +75,29 @@ final class BindingRounds {
 
     /// In some rounds, partitions a node for less or more than the rest of its metadata lease, and returns the node.
     private func isolateNode(otherThan binder: NodeID) -> NodeID? {
-        let isPlanted = simulation.plant == .boundBeforeFence || simulation.plant == .staleRouteConfirmed
-        guard isPlanted || simulation.plant == nil && simulation.size == 5 && round % 8 == 3,
-            simulation.hasFaults, simulation.isUndisturbed, simulation.now >= simulation.faultsPausedUntil,
-            simulation.processes.allSatisfy({ $0.broker.oldestTopology.isEnabled(.fencedDeletions) }),
-            let node = simulation.pick(simulation.nodes.filter { $0 != binder })
+        let isPlanted = plant == .boundBeforeFence || plant == .staleRouteConfirmed
+        guard isPlanted || plant == nil && simulation.size == 5 && round % 8 == 3,
+            hasFaults, simulation.isUndisturbed, now >= faults.pausedUntil,
+            processes.allSatisfy({ $0.broker.oldestTopology.isEnabled(.fencedDeletions) }),
+            let node = pick(nodes.filter { $0 != binder })
         else { return nil }
-        let directions = simulation.nodes.filter { $0 != node }.flatMap { [(node, $0), ($0, node)] }
+        let directions = nodes.filter { $0 != node }.flatMap { [(node, $0), ($0, node)] }
         let hasLongLease = simulation.process(node).map { $0.shard.failureTimeout >= .seconds(1) } ?? false
         let short: UInt64 = hasLongLease ? 1_000 : 270
-        simulation.cut(directions, for: .milliseconds(simulation.random.oneIn(2) ? short : 3_500))
+        faults.cut(directions, for: .milliseconds(random.oneIn(2) ? short : 3_500))
         return node
     }
 
     /// Whether a reply that arrives now must hold on all nodes. It need not if a node was unreachable or slow.
     private func holdsEverywhere(asked: Instant) -> Bool {
-        simulation.now - asked < BindingRounds.answerTimeout && simulation.isUndisturbed
-            && simulation.nodes.allSatisfy { a in
-                simulation.nodes.allSatisfy { b in a >= b || simulation.network.isCalm(a, b, since: asked) }
-            }
+        now - asked < BindingRounds.answerTimeout && simulation.isUndisturbed
+            && nodes.allSatisfy { a in nodes.allSatisfy { b in a >= b || network.isCalm(a, b, since: asked) } }
     }
 
     private func publish(
         key: String, through process: SimulatedProcess, expecting isBound: Bool, next: @escaping () -> Void
     ) {
-        let checker = simulation.checker!
+        let checker = queueChecker
         guard let first = checker.topology.queue(BindingRounds.first, vhost: "/")?.group,
             let second = checker.topology.queue(BindingRounds.second, vhost: "/")?.group,
             let channel = process.clients.openChannel()
@@ -122,9 +118,9 @@ final class BindingRounds {
     /// Checks a confirmed message against the second queue's log. That queue's copy has the next message number.
     private func check(_ stamp: MessageStamp, in queue: GroupID, expecting isBound: Bool, through node: NodeID) {
         simulation.coverage.add(.publishAfterAnswer)
-        let isStored = simulation.checker.models[queue]?.fates[stamp.message + 1] != nil
+        let isStored = queueChecker.models[queue]?.fates[stamp.message + 1] != nil
         guard isStored != isBound else { return }
         let event = isBound ? "missed \(queue) after bind-ok" : "reached \(queue) after unbind-ok"
-        simulation.fail("answers hold", "message \(stamp.message), published through \(node), \(event)")
+        fail("answers hold", "message \(stamp.message), published through \(node), \(event)")
     }
 }

@@ -46,8 +46,8 @@ enum FailingServices {
             guard let queue = topology.queue(name, vhost: "/"),
                 !topology.bindings(destination: .queue(delay), vhost: "/").isEmpty
             else { return declare(channel) }
-            if simulation.checker.models[queue.group]?.owedCount ?? 0 < (name == delay ? 60 : 1) {
-                publish(to: queue, channel, simulation.checker)
+            if simulation.queueChecker.models[queue.group]?.owedCount ?? 0 < (name == delay ? 60 : 1) {
+                publish(to: queue, channel, simulation.queueChecker)
             }
             if name == delay { channel.close {} } else { consume(name, channel, simulation) }
         }
@@ -55,8 +55,8 @@ enum FailingServices {
 
     /// Describes a dead letter that waits although its own target is not full.
     static func delayedLetter(_ simulation: Simulation) -> String? {
-        guard let queue = simulation.checker.topology.queue(delay, vhost: "/"),
-            let model = simulation.checker.models[queue.group], model.behaviour.backsOffInOrder
+        guard let queue = simulation.topology.queue(delay, vhost: "/"),
+            let model = simulation.queueChecker.models[queue.group], model.behaviour.backsOffInOrder
         else { return nil }
         let waiting = model.live.values.filter { $0.stamp.number == burst && $0.death != nil }.map(\.stamp.message)
         if waiting.isEmpty {
@@ -73,7 +73,7 @@ enum FailingServices {
         channel.close {}
     }
 
-    private static func publish(to queue: QueueRecord, _ channel: SimulatedChannel, _ checker: Checker) {
+    private static func publish(to queue: QueueRecord, _ channel: SimulatedChannel, _ checker: QueueChecker) {
         let publisher = checker.newPublisher(of: queue.group)
         for number in 1...burst {
             let publish =

@@ -48,9 +48,9 @@ final class FreshQueues {
     }
 
     private func replace(_ name: String, _ channel: SimulatedChannel) {
-        guard let old = simulation.checker.topology.queue(name, vhost: "/")?.group else { return }
+        guard let old = simulation.topology.queue(name, vhost: "/")?.group else { return }
         simulation.trace.log("\(name), \(old), is to be replaced")
-        simulation.checker.deleted(old)
+        simulation.queueChecker.deleted(old)
         channel.ask(.queueDelete(QueueDelete(queue: name))) { _ in }
         channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true))) { [unowned self] _ in
             simulation.coverage.add(.replacedQueue)
@@ -66,7 +66,7 @@ final class FreshQueues {
     }
 
     private func publish(to name: String, _ channel: SimulatedChannel) {
-        let checker = simulation.checker!
+        let checker = simulation.queueChecker
         // The queue may have been deleted by a client that never got the answer.
         guard let group = checker.topology.queue(name, vhost: "/")?.group else { return channel.close {} }
         simulation.coverage.add(.freshPublish)
@@ -99,7 +99,7 @@ final class FreshQueues {
     }
 
     private func delete(_ name: String, _ channel: SimulatedChannel) {
-        let checker = simulation.checker!
+        let checker = simulation.queueChecker
         guard let group = checker.topology.queue(name, vhost: "/")?.group else { return channel.close {} }
         // Until all nodes can seal a queue, `if-empty` is checked against possibly stale counts.
         let knowSeals = simulation.processes.allSatisfy { $0.shard.topology.isEnabled(.orderedQueueCommands) }

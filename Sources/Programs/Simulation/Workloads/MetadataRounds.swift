@@ -6,7 +6,7 @@ import Topology
 /// change. A node that was cut off may therefore resend a request that has since been undone.
 ///
 /// No other client uses these objects, so after every committed entry they must match the last applied change.
-final class MetadataRounds {
+final class MetadataRounds: SimulationComponent {
     private struct State: Equatable {
         var hasHost = false
         var hasQueue = false
@@ -21,7 +21,7 @@ final class MetadataRounds {
         var since: Instant
     }
 
-    private unowned let simulation: Simulation
+    unowned let simulation: Simulation
     /// The number in the name of the current virtual host.
     private var number = 1
     /// Earlier virtual hosts that may still exist.
@@ -40,21 +40,19 @@ final class MetadataRounds {
     func turn() {
         if let change {
             let isAlive = simulation.process(change.request.node)?.shard.incarnation == change.request.incarnation
-            if !isAlive || simulation.now - change.since >= MetadataRounds.timeout { restart() }
+            if !isAlive || now - change.since >= MetadataRounds.timeout { restart() }
             return
         }
-        let topology = simulation.checker.topology
         // Below this level a repeated request takes effect again, which is one of the planted bugs.
-        let level =
-            simulation.plant == .requestRepeated ? simulation.plan.featureLevel : ClusterFeature.singleRequests.level
+        let level = plant == .requestRepeated ? plan.featureLevel : ClusterFeature.singleRequests.level
         guard topology.isBootstrapped, topology.featureLevel >= level,
-            let process = simulation.process(simulation.anyNode), process.isAnnounced,
-            process.busyUntil <= simulation.now, process.shard.topologyLeader != nil
+            let process = simulation.process(anyNode), process.isAnnounced,
+            process.busyUntil <= now, process.shard.topologyLeader != nil
         else { return }
         let (command, next) = step()
         let counter = process.propose(command)
         let request = TopologyRequestID(node: process.node, incarnation: process.shard.incarnation, counter: counter)
-        change = Change(request: request, next: next, since: simulation.now)
+        change = Change(request: request, next: next, since: now)
     }
 
     /// Continues with a new virtual host, because the outcome of the last change is unknown.
@@ -72,7 +70,7 @@ final class MetadataRounds {
             next.hasHost = true
             return (.putVirtualHost(VirtualHostRecord(name: host)), next)
         }
-        switch simulation.random.next(below: 8) {
+        switch random.next(below: 8) {
         case 0:
             return (.deleteVirtualHost(host), State())
         case 1...3 where !state.hasQueue:
@@ -82,7 +80,7 @@ final class MetadataRounds {
             next.isBound.toggle()
             return (state.isBound ? .unbind(binding) : .bind(binding), next)
         default:
-            next.limit = state.limit == nil || simulation.random.oneIn(2) ? (state.limit ?? 0) + 1 : nil
+            next.limit = state.limit == nil || random.oneIn(2) ? (state.limit ?? 0) + 1 : nil
             guard let limit = next.limit else { return (.deletePolicy(.user, vhost: host, name: "limit"), next) }
             let policy = PolicyRecord(
                 kind: .user, vhost: host, name: "limit", pattern: ".*", scope: .queues,
@@ -92,7 +90,7 @@ final class MetadataRounds {
     }
 
     private var declaration: QueueDeclaration {
-        let members = Array(simulation.nodes.prefix(3))
+        let members = Array(nodes.prefix(3))
         return QueueDeclaration(
             vhost: host, name: "kept", durable: true, autoDelete: false,
             placement: .quorum(members: members, preferredLeader: members[0]))
@@ -110,14 +108,12 @@ final class MetadataRounds {
         case .done, .queue: state = change.next
         // The requesting process had already ended.
         case .stale: return
-        default: return simulation.fail("metadata", "a change was refused: \(applied.outcome)")
+        default: return fail("metadata", "a change was refused: \(applied.outcome)")
         }
         simulation.coverage.add(.metadataRound)
         // Isolating the requesting node keeps it from learning the outcome for a while.
         let node = change.request.node
-        if simulation.hasFaults && simulation.now >= simulation.faultsPausedUntil && simulation.random.oneIn(4) {
-            simulation.isolate(node, isOneWay: simulation.random.oneIn(2))
-        }
+        if faults.isActive && random.oneIn(4) { faults.isolate(node, isOneWay: random.oneIn(2)) }
     }
 
     /// Describes how the metadata differs from the last applied change; nil if it matches.

@@ -7,11 +7,11 @@ import Topology
 
 /// Sets and clears the policy that gives a queue a dead-letter exchange. Once a change is answered, it must apply to
 /// every rejection, whichever node leads the queue.
-final class PolicyRounds {
+final class PolicyRounds: SimulationComponent {
     static let queue = "ruled"
     private static let timeout = Interval.seconds(12)
 
-    private unowned let simulation: Simulation
+    unowned let simulation: Simulation
     /// Whether the policy is set; nil if that is unknown.
     private var isSet: Bool?
     /// When the pending change was requested.
@@ -22,23 +22,23 @@ final class PolicyRounds {
     init(_ simulation: Simulation) { self.simulation = simulation }
 
     func turn() {
-        let checker = simulation.checker!
-        if let since = changingSince, simulation.now - since >= PolicyRounds.timeout { changingSince = nil }
-        guard changingSince == nil, let process = simulation.process(simulation.anyNode),
+        let checker = queueChecker
+        if let since = changingSince, now - since >= PolicyRounds.timeout { changingSince = nil }
+        guard changingSince == nil, let process = simulation.process(anyNode),
             let queue = checker.topology.queue(PolicyRounds.queue, vhost: "/")
         else { return }
         for (message, _) in rejected {
             if case .discarded?? = checker.models[queue.group]?.fates[message] {
-                return simulation.fail(
+                return fail(
                     "policies", "message \(message) was rejected under a policy, but was not dead-lettered")
             }
         }
         // A message without an outcome was requeued when its channel closed.
         rejected.removeAll { message, at in
-            checker.hasDied(message, in: queue.group) || simulation.now - at >= PolicyRounds.timeout
+            checker.hasDied(message, in: queue.group) || now - at >= PolicyRounds.timeout
         }
         process.loop(after: .zero) { [self] in
-            if isSet == true && !simulation.random.oneIn(4) {
+            if isSet == true && !random.oneIn(4) {
                 reject(queue, process)
             } else if rejected.isEmpty {
                 change(queue, process)
@@ -47,7 +47,7 @@ final class PolicyRounds {
     }
 
     private func change(_ queue: QueueRecord, _ process: SimulatedProcess) {
-        changingSince = simulation.now
+        changingSince = now
         let next = !(isSet ?? false)
         isSet = nil
         let policy = PolicyRecord(
@@ -65,7 +65,7 @@ final class PolicyRounds {
 
     /// Publishes a message through a node, gets one and rejects it.
     private func reject(_ queue: QueueRecord, _ process: SimulatedProcess) {
-        let checker = simulation.checker!
+        let checker = queueChecker
         guard let channel = process.clients.openChannel() else { return }
         let stamp = checker.newMessage(checker.newPublisher(of: queue.group), PublishOptions())
         stamp.body(count: MessageStamp.size).withUnsafeBytes {
@@ -73,7 +73,7 @@ final class PolicyRounds {
         }
         channel.ask(.basicGet(BasicGet(queue: queue.name))) { [self] heard in
             if case .basicGetOk(let get) = heard.method, let stamp = heard.body.withUnsafeBytes({ MessageStamp($0) }) {
-                if isSet == true { rejected.append((stamp.message, simulation.now)) }
+                if isSet == true { rejected.append((stamp.message, now)) }
                 channel.send(.basicReject(BasicReject(deliveryTag: get.deliveryTag, requeue: isSet != true)))
             }
             channel.close {}

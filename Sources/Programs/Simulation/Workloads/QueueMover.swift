@@ -10,7 +10,7 @@ final class QueueMover {
     private let target: QueueRecord
     private let publisher: UInt64
     private var simulation: Simulation { pool.simulation }
-    private var checker: Checker { simulation.checker }
+    private var checker: QueueChecker { simulation.queueChecker }
 
     private var waiting: [(tag: UInt64, message: UInt64)] = []
     private var isCommitting = false
@@ -21,7 +21,7 @@ final class QueueMover {
         self.pool = pool
         self.channel = channel
         self.target = target
-        publisher = pool.simulation.checker.newPublisher(of: target.group)
+        publisher = pool.simulation.queueChecker.newPublisher(of: target.group)
         channel.onMethod = { [unowned self] in handle($0, source) }
         channel.ask(.txSelect(TxSelect())) { _ in }
         channel.ask(.basicQos(BasicQos(prefetchCount: 16))) { _ in }

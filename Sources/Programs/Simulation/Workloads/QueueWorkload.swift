@@ -25,7 +25,7 @@ final class QueueWorkload: CustomStringConvertible {
         self.client = client
         self.queue = queue
         profile = pool.simulation.plan.profile(of: queue.name)
-        publisher = pool.simulation.checker.newPublisher(of: queue.group)
+        publisher = pool.simulation.queueChecker.newPublisher(of: queue.group)
         client.onEvent = { [unowned self] in handle($0) }
     }
 
@@ -69,22 +69,22 @@ final class QueueWorkload: CustomStringConvertible {
 
     /// Limits the backlog of work queues, which are slower than their publishers. The model's cost grows with it.
     private func hasRoom(_ name: String) -> Bool {
-        guard simulation.options.hasWorkQueues, let queue = simulation.checker.topology.queue(name, vhost: "/") else {
+        guard simulation.options.hasWorkQueues, let queue = simulation.topology.queue(name, vhost: "/") else {
             return true
         }
-        return client.unconfirmed.count < 6 && simulation.checker.models[queue.group]?.live.count ?? 0 < 40
+        return client.unconfirmed.count < 6 && simulation.queueChecker.models[queue.group]?.live.count ?? 0 < 40
     }
 
     func publishOne() {
         let options = profile.publishers.options(&pool.random)
         let second = queue.name == "q1" && pool.isPairBound && pool.random.oneIn(4) && hasRoom("q2")
-        let others = second ? [simulation.checker.topology.queue("q2", vhost: "/")?.group].compactMap(\.self) : []
-        let stamp = simulation.checker.newMessage(publisher, options, andTo: others)
+        let others = second ? [simulation.topology.queue("q2", vhost: "/")?.group].compactMap(\.self) : []
+        let stamp = simulation.queueChecker.newMessage(publisher, options, andTo: others)
         var message = OutgoingMessage(stamp, exchange: others.isEmpty ? "" : ClientPool.pair, routingKey: queue.name)
         message.options = options
         if simulation.options.hasWorkQueues {
             message.headers = stamp.keys
-            simulation.checker.orderByKey(stamp)
+            simulation.queueChecker.orderByKey(stamp)
         }
         if simulation.options.hasSingleMessages { message.headers += stamp.jobHeaders }
         message.isNumbered = profile.publishers.hasNumbers
@@ -137,15 +137,15 @@ final class QueueWorkload: CustomStringConvertible {
     }
 
     private func releaseDeliveries() {
-        for message in deliveries.compactMap(\.message) { simulation.checker.released(message) }
+        for message in deliveries.compactMap(\.message) { simulation.queueChecker.released(message) }
         deliveries = []
     }
 
     private func handle(_ event: ClientEvent) {
         switch event {
         case .answered(let messages, let isStored):
-            if isStored { for message in messages { simulation.checker.confirmed(message) } }
-        case .returned: simulation.checker.returned(of: queue.group)
+            if isStored { for message in messages { simulation.queueChecker.confirmed(message) } }
+        case .returned: simulation.queueChecker.returned(of: queue.group)
         case .delivered(let delivery, let tag):
             guard let consumer = consumers.first(where: { $0.tag == tag }) else {
                 return simulation.fail("consumers", "\(queue.name) sends messages to '\(tag)'")
@@ -155,18 +155,18 @@ final class QueueWorkload: CustomStringConvertible {
         case .cancelled(let tag):
             consumers.first { $0.tag == tag }?.isCancelled = true
             if profile.isExclusive { return }
-            simulation.checker.expectGone(queue.group, "a consumer of \(queue.name) was cancelled")
+            simulation.queueChecker.expectGone(queue.group, "a consumer of \(queue.name) was cancelled")
         case .closed(let reason, let text):
             if reason != .unavailable && reason != .messageRefused && !(profile.isExclusive && reason == .accessRefused)
             {
-                simulation.checker.expectGone(queue.group, "a channel was closed: \(text)")
+                simulation.queueChecker.expectGone(queue.group, "a channel was closed: \(text)")
             }
             end()
         }
     }
 
     private func handle(_ delivery: IncomingMessage, for consumer: SimulatedConsumer) {
-        let message = simulation.checker.delivered(
+        let message = simulation.queueChecker.delivered(
             queue.group, by: pool.process, consumer, isRedelivered: delivery.isRedelivered, delivery.body)
         guard !consumer.isAutoAck else { return }
         deliveries.append((delivery.tag, consumer, message))
@@ -205,7 +205,7 @@ final class QueueWorkload: CustomStringConvertible {
 
     private func forgetDeliveries(_ tags: [UInt64], areRequeued: Bool) {
         for case (let tag, _, let message?) in deliveries where areRequeued && tags.contains(tag) {
-            simulation.checker.released(message)
+            simulation.queueChecker.released(message)
         }
         deliveries.removeAll { tags.contains($0.tag) }
     }

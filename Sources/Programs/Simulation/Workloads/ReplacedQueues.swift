@@ -9,28 +9,26 @@ import Topology
 ///
 /// Each round cuts off a minority of the nodes that has the majority of a queue's replicas. The other nodes delete the
 /// queue and declare it again, and a client of the minority then publishes to its name. This needs five nodes.
-final class ReplacedQueues {
+final class ReplacedQueues: SimulationComponent {
     private static let partitionTime = Interval.seconds(4)
 
-    private unowned let simulation: Simulation
+    unowned let simulation: Simulation
     private var round = 0
     private var nextRound = Instant.zero
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
     func turn() {
-        guard simulation.now >= nextRound, simulation.size >= 5,
-            simulation.processes.allSatisfy({ $0.broker.oldestTopology.isEnabled(.fencedDeletions) })
+        guard now >= nextRound, simulation.size >= 5,
+            processes.allSatisfy({ $0.broker.oldestTopology.isEnabled(.fencedDeletions) })
         else { return }
         round += 1
         let name = "\(FreshQueues.prefix)replaced-\(round)"
-        declare(name, through: simulation.anyNode) { [self] in
-            simulation.scheduler.after(.milliseconds(300)) { [self] in partition(name) }
-        }
+        declare(name, through: anyNode) { [self] in scheduler.after(.milliseconds(300)) { [self] in partition(name) } }
     }
 
     private func withChannel(of node: NodeID, _ body: @escaping (SimulatedChannel) -> Void) {
-        guard simulation.hasFaults, let process = simulation.process(node) else { return }
+        guard hasFaults, let process = simulation.process(node) else { return }
         process.loop(after: .zero) { process.clients.openChannel().map(body) }
     }
 
@@ -44,18 +42,17 @@ final class ReplacedQueues {
     }
 
     private func partition(_ name: String) {
-        guard simulation.hasFaults, simulation.now >= max(nextRound, simulation.faultsPausedUntil),
-            let old = simulation.checker.topology.queue(name, vhost: "/")
+        guard hasFaults, now >= max(nextRound, faults.pausedUntil), let old = topology.queue(name, vhost: "/")
         else { return }
         let minority = Array(old.members.prefix(2))
-        let majority = simulation.nodes.filter { !minority.contains($0) }
-        guard let publisher = simulation.pick(minority), let deleter = simulation.pick(majority),
-            let declarer = simulation.pick(majority), let process = simulation.process(deleter)
+        let majority = nodes.filter { !minority.contains($0) }
+        guard let publisher = pick(minority), let deleter = pick(majority),
+            let declarer = pick(majority), let process = simulation.process(deleter)
         else { return }
-        nextRound = simulation.now + ReplacedQueues.partitionTime * 3
+        nextRound = now + ReplacedQueues.partitionTime * 3
         let directions = minority.flatMap { a in majority.flatMap { b in [(a, b), (b, a)] } }
-        simulation.cut(directions, for: ReplacedQueues.partitionTime)
-        simulation.checker.deleted(old.group)
+        faults.cut(directions, for: ReplacedQueues.partitionTime)
+        queueChecker.deleted(old.group)
         // As over HTTP, the deletion does not wait for the queue's counts.
         process.loop(after: .zero) { [self, unowned process] in
             process.broker.propose(.deleteQueue(vhost: "/", name: name, expected: old.id)) { [self] _ in
@@ -67,7 +64,7 @@ final class ReplacedQueues {
     }
 
     private func publish(replacing old: QueueRecord, on channel: SimulatedChannel) {
-        let checker = simulation.checker!
+        let checker = queueChecker
         guard let group = checker.topology.queue(old.name, vhost: "/")?.group, group != old.group else {
             return channel.close {}
         }
@@ -81,7 +78,7 @@ final class ReplacedQueues {
             if isStored && checker.topology.queue(group: group) != nil
                 && checker.models[group]?.fates[stamp.message] == nil
             {
-                simulation.fail(
+                fail(
                     "declarations hold",
                     "\(channel.process.node) confirmed message \(stamp.message), which is not in the new \(old.name)")
             }

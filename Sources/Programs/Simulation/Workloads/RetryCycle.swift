@@ -29,7 +29,7 @@ enum RetryCycle {
             guard !simulation.isDraining, let channel = process.clients.openChannel() else { return }
             let topology = process.shard.topology
             if let queue = topology.queue(work, vhost: "/"), topology.queue(retry, vhost: "/") != nil {
-                fail(at: queue, channel, simulation.checker)
+                fail(at: queue, channel, simulation.queueChecker)
             } else {
                 declare(retry, target: work, lifetime: 20, channel)
                 declare(work, target: retry, lifetime: nil, channel)
@@ -49,7 +49,7 @@ enum RetryCycle {
     }
 
     /// Alternates publishes and gets, to stay within the length limit, and then rejects all the messages.
-    private static func fail(at queue: QueueRecord, _ channel: SimulatedChannel, _ checker: Checker) {
+    private static func fail(at queue: QueueRecord, _ channel: SimulatedChannel, _ checker: QueueChecker) {
         let publisher = checker.newPublisher(of: queue.group)
         for _ in 0..<burst {
             checker.newMessage(publisher, PublishOptions()).body(count: MessageStamp.size).withUnsafeBytes {

@@ -19,7 +19,7 @@ struct HealingCheck {
     ) {
         guard !operatorRequests.contains(request) else { return }
         simulation.coverage.add(.healedReplica)
-        let topology = simulation.checker.topology
+        let topology = simulation.topology
         running = running.filter { topology.queue(group: $0)?.membership?.leaving.isEmpty == false }
         running.insert(queue.group)
         mostAtOnce = max(mostAtOnce, running.count)

@@ -3,23 +3,20 @@ import Replication
 import Topology
 
 /// Keeps a zone or a node down or partitioned in an otherwise healthy cluster, and checks the other nodes meanwhile.
-struct LastingOutages {
+struct LastingOutages: SimulationComponent {
     let script: Script
-    private var simulation: Simulation { script.simulation }
-    private var cluster: VirtualCluster { simulation.cluster }
-    private var layout: ClusterLayout { simulation.plan.layout }
-    private var topology: Topology { simulation.checker.topology }
+    var simulation: Simulation { script.simulation }
+    private var layout: ClusterLayout { plan.layout }
 
     /// Runs one outage in the final phase of half of the runs with `--nodes` or `--zones`.
     func endureAny() throws {
-        guard simulation.failure == nil, simulation.options.choosesLayout, simulation.random.oneIn(2),
-            simulation.lostNode == nil,
-            simulation.strays.isSettled, simulation.canSpare([]), let voter = simulation.pick(cluster.metadataVoters)
+        guard simulation.failure == nil, options.choosesLayout, random.oneIn(2), simulation.lostNode == nil,
+            directories.isSettled, health.canSpare([]), let voter = pick(cluster.metadataVoters)
         else { return }
         try awaitWholeCluster()
         // The remaining nodes must have intact logs.
-        let node = simulation.isSuspect(simulation.damagedNode) ? simulation.damagedNode : voter
-        if layout.zones >= 3 && simulation.random.oneIn(2) {
+        let node = simulation.isSuspect(faults.damagedNode) ? faults.damagedNode : voter
+        if layout.zones >= 3 && random.oneIn(2) {
             // Many seeds have slow disks and tiny windows.
             try loseZone(around: node, confirmLimit: .seconds(10))
         } else {
@@ -32,17 +29,17 @@ struct LastingOutages {
     /// Crashes a zone or cuts it off. This needs three zones.
     func loseZone(around node: NodeID, confirmLimit: Interval) throws {
         let zone = cluster.zone(around: node)
-        let others = simulation.nodes.filter { !zone.contains($0) }
-        let gateway = try script.unwrap(simulation.pick(others), "node in another zone")
+        let others = nodes.filter { !zone.contains($0) }
+        let gateway = try script.unwrap(pick(others), "node in another zone")
         let queue = try ScriptedQueue(script, placedBy: node)
         try script.require(
             layout.spread(of: queue.record.members) == 3, invariant: "placement",
             "a new queue is placed on \(queue.record.members)")
         try queue.publish(through: gateway)
         try awaitWholeCluster()
-        let began = simulation.now
+        let began = now
         let healed = simulation.coverage[.healedReplica]
-        if simulation.random.oneIn(2) {
+        if random.oneIn(2) {
             for lost in zone { simulation.crash(lost, isMachine: true) }
             simulation.keptDown.formUnion(zone)
         } else {
@@ -50,8 +47,8 @@ struct LastingOutages {
         }
         try queue.publish(through: gateway, invariant: "zone loss", within: confirmLimit)
         try reach("the other zones serve", invariant: "zone loss", within: .seconds(20)) { unserved(without: zone) }
-        if let delay = simulation.plan.shard.healing.after, zone.count > 1, zone.count * 3 >= simulation.size {
-            simulation.advance(to: max(simulation.now, began + delay + .seconds(2)))
+        if let delay = plan.shard.healing.after, zone.count > 1, zone.count * 3 >= simulation.size {
+            simulation.advance(to: max(now, began + delay + .seconds(2)))
             try script.require(
                 simulation.coverage[.healedReplica] == healed, invariant: "no healing in a partition",
                 "replicas are moved while \(zone) are away")
@@ -64,13 +61,12 @@ struct LastingOutages {
 
     /// Describes a group that has a majority without the absent nodes, but no leader in it.
     private func unserved(without absent: [NodeID]) -> String? {
-        for group in simulation.expectedGroups {
-            let members = simulation.members(of: group)
+        for group in cluster.expectedGroups {
+            let members = cluster.members(of: group)
             let left = members.filter { !absent.contains($0) }.compactMap(simulation.process)
-            guard group == .topology || left.count > members.count / 2,
-                !left.contains(where: { $0.shard(of: group).replicaState(of: group)?.isServing ?? false })
+            guard group == .topology || left.count > members.count / 2, !left.contains(where: { $0.serves(group) })
             else { continue }
-            return "\(group) has no leader; " + simulation.states(of: group)
+            return "\(group) has no leader; " + health.states(of: group)
         }
         return nil
     }
@@ -79,14 +75,14 @@ struct LastingOutages {
 
     /// Keeps a node down until its vote and its replicas have moved. The node may then return with an empty disk.
     func lose(_ node: NodeID) throws {
-        let limits = simulation.plan.shard
+        let limits = plan.shard
         let replacesVoter = cluster.hasLearners(.topology) && cluster.metadataVoters.contains(node)
         let queues = limits.healing.after == nil ? [] : topology.groups.filter { canHeal($0, without: node) }
         guard replacesVoter || !queues.isEmpty else { return }
-        let earlier = simulation.checker.configurations.mapValues(\.count)
+        let earlier = simulation.raftChecker.configurations.mapValues(\.count)
         let voters = cluster.metadataVoters
         cluster.healing.restartCount()
-        simulation.crash(node, isMachine: simulation.random.oneIn(2))
+        simulation.crash(node, isMachine: random.oneIn(2))
         simulation.keptDown.insert(node)
         if replacesVoter {
             try reach("\(node) is replaced as a voter", invariant: "metadata voters", within: .seconds(20)) {
@@ -98,7 +94,7 @@ struct LastingOutages {
         }
         try reach("the replicas of \(node) are rebuilt", invariant: "healing finishes", within: .seconds(60)) {
             queues.first { topology.queue(group: $0.group)?.replica(on: node) != nil }
-                .map { "\($0.name) has " + simulation.states(of: $0.group) }
+                .map { "\($0.name) has " + health.states(of: $0.group) }
         }
         for queue in queues {
             let least = (queue.members.count, layout.spread(of: queue.members))
@@ -107,7 +103,7 @@ struct LastingOutages {
         try script.require(
             cluster.healing.mostAtOnce <= limits.healing.concurrency, invariant: "healing is paced",
             "\(cluster.healing.mostAtOnce) queues are rebuilt at a time")
-        if isUnused(node) && simulation.random.oneIn(2) { simulation.replaceDisk(of: node) }
+        if isUnused(node) && random.oneIn(2) { directories.replaceDisk(of: node) }
         try end()
     }
 
@@ -115,7 +111,7 @@ struct LastingOutages {
     private func canHeal(_ queue: QueueRecord, without node: NodeID) -> Bool {
         guard !queue.isTransient, queue.members.count >= 3, queue.members.contains(node) else { return false }
         let kept = queue.members.filter { $0 != node }
-        return simulation.nodes.contains {
+        return nodes.contains {
             !queue.members.contains($0) && layout.neighbors(of: $0, in: kept) <= layout.neighbors(of: node, in: kept)
         }
     }
@@ -124,7 +120,7 @@ struct LastingOutages {
     private func checkSteps(
         of group: GroupID, after earlier: [GroupID: Int], least: (voters: Int, zones: Int), invariant: String
     ) throws {
-        for step in (simulation.checker.configurations[group] ?? []).dropFirst(earlier[group] ?? 0) {
+        for step in (simulation.raftChecker.configurations[group] ?? []).dropFirst(earlier[group] ?? 0) {
             let voters = step.descriptor.members.filter { $0.role == .voter }.map(\.node)
             try script.require(
                 voters.count >= least.voters && layout.spread(of: voters) >= least.zones, invariant: invariant,
@@ -139,16 +135,16 @@ struct LastingOutages {
     // MARK: Steps
 
     private func end() throws {
-        simulation.network.healAll()
+        network.healAll()
         simulation.keptDown = []
-        for node in simulation.nodes { simulation.start(node) }
+        for node in nodes { simulation.start(node) }
         try awaitWholeCluster()
     }
 
     private func awaitWholeCluster() throws {
         try reach("the cluster is complete", invariant: "liveness", within: .seconds(40)) {
             guard cluster.isConnected else { return "some nodes are not in contact" }
-            return simulation.leaderlessGroup ?? simulation.voteless ?? simulation.knownAlarm
+            return health.leaderlessGroup ?? health.voteless ?? health.knownAlarm
         }
     }
 

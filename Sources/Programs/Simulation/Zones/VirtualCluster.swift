@@ -3,8 +3,8 @@ import Replication
 import Topology
 
 /// The nodes that exist so far, and which of them vote on the metadata.
-final class VirtualCluster {
-    private unowned let simulation: Simulation
+final class VirtualCluster: SimulationComponent {
+    unowned let simulation: Simulation
     private let layout: ClusterLayout
     private(set) var nodes: [NodeID]
     let releases: Releases
@@ -13,8 +13,6 @@ final class VirtualCluster {
     var operatorChecks = OperatorChecks()
     /// The node on which `RunbookOperator` currently keeps a disk alarm raised.
     var alarmed: NodeID?
-    /// The configuration with which the simulator has most recently removed a healthy member from each group.
-    var memberRemovals: [GroupID: GroupConfiguration] = [:]
 
     init(_ simulation: Simulation) {
         let layout = simulation.plan.layout
@@ -27,7 +25,7 @@ final class VirtualCluster {
     func zone(around node: NodeID) -> [NodeID] { nodes.filter { layout.zone(of: $0) == layout.zone(of: node) } }
 
     /// The voters of the metadata and the members of the first queue.
-    var busyNodes: [NodeID] { metadataVoters + (simulation.checker.topology.queue("q1", vhost: "/")?.members ?? []) }
+    var busyNodes: [NodeID] { metadataVoters + (topology.queue("q1", vhost: "/")?.members ?? []) }
 
     /// Whether all nodes serve, reach each other, and know each other's zones.
     var isConnected: Bool {
@@ -42,24 +40,31 @@ final class VirtualCluster {
     // MARK: Growth
 
     /// Whether every node is an initial member or has been admitted, so that an operator could place replicas on it.
-    var hasAdmittedAll: Bool { !layout.isChosen || simulation.checker.topology.members.count == nodes.count }
+    var hasAdmittedAll: Bool { !layout.isChosen || topology.members.count == nodes.count }
 
     /// Starts more nodes on empty disks, and adds them to the configuration of the others.
     func grow(by count: Int) {
         for _ in 0..<count {
             let node = NodeID(UInt16(nodes.count + 1))
-            for process in simulation.processes { process.addPeer(node) }
+            for process in processes { process.addPeer(node) }
             nodes.append(node)
             simulation.coverage.add(.joinedNode)
             simulation.start(node)
         }
     }
 
-    // MARK: Voters
+    // MARK: Groups
+
+    /// The groups that should exist, except those of transient queues.
+    var expectedGroups: [GroupID] { [.topology] + topology.groups.filter { !$0.isTransient }.map(\.group) }
+
+    func members(of group: GroupID) -> [NodeID] { topology.queue(group: group)?.members ?? nodes }
+
+    func leader(of group: GroupID) -> NodeID? { processes.first { $0.serves(group) }?.node }
 
     /// The number of voters that a group should have.
     func voterCount(of group: GroupID) -> Int {
-        group != .topology ? simulation.members(of: group).count : nodes.count >= 5 ? 5 : 3
+        group != .topology ? members(of: group).count : nodes.count >= 5 ? 5 : 3
     }
 
     /// Whether some members of the group are meant to stay learners.
@@ -67,21 +72,21 @@ final class VirtualCluster {
 
     /// The nodes that should vote. For a group with learners, they are the voters of the committed configuration.
     func voters(of group: GroupID) -> [NodeID] {
-        guard hasLearners(group) else { return simulation.members(of: group) }
+        guard hasLearners(group) else { return members(of: group) }
         return committedMembers.filter { $0.role == .voter }.map(\.node)
     }
 
     var metadataVoters: [NodeID] { voters(of: .topology) }
 
     private var committedMembers: [GroupDescriptor.Member] {
-        simulation.checker.configurations[.topology]?.last?.descriptor.members ?? []
+        simulation.raftChecker.configurations[.topology]?.last?.descriptor.members ?? []
     }
 
     /// Describes a poor choice of metadata voters, or a running node that has another configuration.
     var flawOfVoters: String? {
         let members = committedMembers
         let voters = metadataVoters
-        let sound = simulation.processes.filter { simulation.isCounted($0.node, in: .topology) }
+        let sound = processes.filter { health.isCounted($0.node, in: .topology) }
         for process in sound {
             guard members.contains(where: { $0.node == process.node && $0.store == process.shard.store }),
                 process.shard.inspector.configurations(of: .topology).last?.descriptor.members == members

@@ -3,20 +3,43 @@ import QuorumQueue
 import Replication
 import Topology
 
-extension Checker {
-    func apply(metadata entry: Entry) {
+/// Applies the committed metadata entries to a reference `Topology`, and checks each change.
+final class MetadataChecker: SimulationComponent {
+    unowned let simulation: Simulation
+    private(set) var topology = Topology()
+    /// The index at which each request has changed the metadata.
+    private var changed: [TopologyRequestID: LogIndex] = [:]
+    /// The index at which each feature that affects the rules of queues was enabled.
+    private var enabledAt: [ClusterFeature: LogIndex] = [:]
+    /// The data directories that were ever unmounted.
+    private var displaced: Set<StoreID> = []
+
+    init(_ simulation: Simulation) { self.simulation = simulation }
+
+    func unmounted(_ store: StoreID) { displaced.insert(store) }
+
+    /// Rebuilds the topology from the entries that have survived the loss of a majority.
+    func rewind(to entries: ArraySlice<Entry>) {
+        queueChecker.noteRoutes()
+        topology = Topology()
+        for entry in entries { _ = topology.apply(entry) }
+        changed = changed.filter { $0.value <= topology.lastApplied }
+    }
+
+    func apply(_ entry: Entry) {
+        queueChecker.noteRoutes()
         // Until this feature is enabled, a repeated request may take effect twice.
         let isOnce = topology.isEnabled(.singleRequests)
-        let earlier = simulation.plan.shard.healing.after == nil ? nil : topology
+        let earlier = plan.shard.healing.after == nil ? nil : topology
         var moved: [GroupID: QueueRecord] = [:]
         for applied in topology.apply(entry) {
             let hasChanged = !applied.changes.isEmpty && applied.request != .none
             for case .storeReplaced(let node, let store) in applied.changes {
                 checkReplacement(of: node, by: store)
-                simulation.storeReplaced(of: node)
+                directories.storeReplaced(of: node)
             }
-            for case .queueCreated(let queue) in applied.changes where simulation.options.operatorRole != nil {
-                simulation.cluster.operatorChecks.created(queue, by: entry, in: simulation)
+            for case .queueCreated(let queue) in applied.changes where options.operatorRole != nil {
+                cluster.operatorChecks.created(queue, by: entry, in: simulation)
             }
             for case .queueDeleted(let queue) in applied.changes where LeasedQueues.contains(queue) {
                 checkEnd(of: queue)
@@ -25,7 +48,7 @@ extension Checker {
                 guard let earlier,
                     let old = moved.updateValue(queue, forKey: queue.group) ?? earlier.queue(group: queue.group)
                 else { continue }
-                simulation.cluster.healing.check(queue, changedBy: applied.request, from: old.members, in: simulation)
+                cluster.healing.check(queue, changedBy: applied.request, from: old.members, in: simulation)
             }
             if isOnce && hasChanged { checkFirst(applied.request, entry.index) }
             simulation.rounds.applied(applied)
@@ -41,7 +64,8 @@ extension Checker {
     /// Checks that an auto-delete or expiring queue was sealed against new consumers before its deletion.
     private func checkEnd(of queue: QueueRecord) {
         simulation.coverage.add(.endedLease)
-        guard let model = models[queue.group], model.behaviour.sealsBeforeAutoDeletion, !model.isSealed else { return }
+        guard let model = queueChecker.models[queue.group], model.behaviour.sealsBeforeAutoDeletion, !model.isSealed
+        else { return }
         fail("queues in use stay", "\(queue.name), \(queue.group), is deleted and may have consumers")
     }
 
@@ -59,5 +83,13 @@ extension Checker {
         if let known = changed.updateValue(index, forKey: request) {
             fail("requests once", "\(request) has changed the metadata at \(known) and at \(index)")
         }
+    }
+
+    /// Checks that the metadata replaces a node's data directory only if that was lost or unmounted.
+    private func checkReplacement(of node: NodeID, by store: StoreID) {
+        guard let old = topology.stores(of: node).dropLast().last?.store, !old.isAwaited, !store.isAwaited,
+            !displaced.contains(old)
+        else { return }
+        fail("replacement", "\(node) is recorded with \(store), but never lost \(old)")
     }
 }

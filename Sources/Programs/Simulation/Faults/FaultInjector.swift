@@ -4,14 +4,33 @@ import Raft
 import Replication
 import Topology
 
-extension Simulation {
-    func beginFaults() {
-        chain(plan.crash) { [unowned self] in
-            crash(anyNode, isMachine: random.oneIn(3))
-        }
+/// Schedules all faults of the `FaultPlan`, and itself injects the process, clock and network faults.
+final class FaultInjector: SimulationComponent {
+    unowned let simulation: Simulation
+    let membership: MembershipFaults
+    private let freshQueues: FreshQueues
+    /// The only node whose disk may currently be damaged, unmounted, lost or rolled back.
+    var damagedNode = NodeID(1)
+    /// No fault begins before this moment.
+    var pausedUntil = Instant.zero
+    /// The number of new leaders that still get a fault in this series, and the earliest start of the next series.
+    private var leadersLeft: UInt64 = 0
+    private var nextSeries = Instant.zero
+
+    init(_ simulation: Simulation) {
+        self.simulation = simulation
+        membership = MembershipFaults(simulation)
+        freshQueues = FreshQueues(simulation)
+    }
+
+    /// Whether a new fault may begin now.
+    var isActive: Bool { hasFaults && now >= pausedUntil }
+
+    func begin() {
+        chain(plan.crash) { [unowned self] in simulation.crash(anyNode, isMachine: random.oneIn(3)) }
         chain(plan.crashAll) { [unowned self] in
             let isMachine = random.oneIn(2)
-            for node in nodes { crash(node, isMachine: isMachine) }
+            for node in nodes { simulation.crash(node, isMachine: isMachine) }
         }
         chain(plan.pause) { [unowned self] in
             process(anyNode)?.pause(for: some(.milliseconds(20), .seconds(4)))
@@ -54,23 +73,25 @@ extension Simulation {
             process(anyNode)?.broker.resources.pressureUntil = now + some(.milliseconds(200), .seconds(4))
         }
         cluster.releases.beginUpgrade()
-        applications?.beginFaults()
-        beginDamage()
-        beginStoreFaults()
-        OperatorActions(self).begin()
-        beginMoves()
-        ZoneFaults(simulation: self).begin()
-        chain(plan.disks.majority) { [unowned self] in loseMajority() }
-        chain(plan.rounds) { [unowned self] in rounds.turn() }
+        simulation.applications?.beginFaults()
+        StorageFaults(simulation: simulation).begin()
+        directories.begin()
+        OperatorActions(simulation).begin()
+        membership.begin()
+        ZoneFaults(simulation: simulation).begin()
+        chain(plan.disks.majority) { [unowned self] in MajorityLoss(simulation: simulation).begin() }
+        chain(plan.rounds) { [unowned self] in simulation.rounds.turn() }
         chain(plan.freshQueues) { [unowned self] in if checksMetadata { freshQueues.turn() } }
-        chain(plan.freshQueues.map { $0 * 40 }) { [replaced = ReplacedQueues(self)] in replaced.turn() }
-        chain(plan.freshQueues.map { $0 * 2 }) { [unowned self, bindings = BindingRounds(self)] in
+        chain(plan.freshQueues.map { $0 * 40 }) { [replaced = ReplacedQueues(simulation)] in replaced.turn() }
+        chain(plan.freshQueues.map { $0 * 2 }) { [unowned self, bindings = BindingRounds(simulation)] in
             if checksMetadata { bindings.turn() }
         }
-        chain(plan.leasedQueues) { [leased = LeasedQueues(self)] in leased.turn() }
-        chain(plan.policies) { [unowned self, policies = PolicyRounds(self)] in if checksMetadata { policies.turn() } }
-        chain(retryCycle) { [unowned self] in RetryCycle.turn(self) }
-        chain(retryCycle) { [unowned self] in FailingServices.turn(self) }
+        chain(plan.leasedQueues) { [leased = LeasedQueues(simulation)] in leased.turn() }
+        chain(plan.policies) { [unowned self, policies = PolicyRounds(simulation)] in
+            if checksMetadata { policies.turn() }
+        }
+        chain(simulation.retryCycle) { [unowned self] in RetryCycle.turn(simulation) }
+        chain(simulation.retryCycle) { [unowned self] in FailingServices.turn(simulation) }
         chain(plan.stop) { [unowned self] in
             if let process = process(anyNode) { stop(process) }
         }
@@ -80,20 +101,20 @@ extension Simulation {
             process.loop(after: .zero) { [unowned self] in transfer(from: process, to: target) }
         }
         chain(plan.clocks.jump) { [unowned self] in
-            coverage.add(.clockJump)
+            simulation.coverage.add(.clockJump)
             let lead = random.next(below: plan.clocks.largestSkew)
             let isBehind = plan.clocks.mayBeSlow && random.oneIn(4)
-            clocks.skew(anyNode, to: isBehind ? lead % WallClocks.slowness : WallClocks.slowness + lead)
+            simulation.clocks.skew(anyNode, to: isBehind ? lead % WallClocks.slowness : WallClocks.slowness + lead)
         }
         revive()
     }
 
     /// Whether a metadata change must be visible on other nodes. The first release does not guarantee that.
-    private var checksMetadata: Bool { checker.topology.isEnabled(.returningStores) }
+    private var checksMetadata: Bool { topology.isEnabled(.returningStores) }
 
     /// Transfers one of the process's leaderships, and cancels the transfer after 300 ms.
     private func transfer(from process: SimulatedProcess, to target: NodeID) {
-        let led = process.replicaGroups.filter { process.shard(of: $0).replicaState(of: $0)?.role == .leader }
+        let led = process.replicaGroups.filter { process.state(of: $0)?.role == .leader }
         guard let group = pick(led) else { return }
         process.shard.workers.run(for: group) { $0.inspector.transfer(group, to: target) }
         process.setNeedsFlush()
@@ -118,14 +139,14 @@ extension Simulation {
 
     /// Ends a process after its leadership transfers. Must be called on the process's event loop.
     func exit(_ process: SimulatedProcess) {
-        coverage.add(.orderlyStop)
+        simulation.coverage.add(.orderlyStop)
         if plant != .leaseKeptAtStop { process.broker.wiring.stop() }
         process.driver.stop()
         // Its last messages arrive before its connections are closed.
         scheduler.after(.milliseconds(2)) { [unowned self] in
             guard process.isAlive else { return }
-            crash(process.node, isMachine: false)
-            if !hasFaults { start(process.node) }
+            simulation.crash(process.node, isMachine: false)
+            if !hasFaults { simulation.start(process.node) }
         }
     }
 
@@ -135,28 +156,22 @@ extension Simulation {
         case 1: isolate(node, isOneWay: false)
         case 2: isolate(node, isOneWay: true)
         case 3:
-            crash(node, isMachine: random.oneIn(2))
-            crash(anyNode, isMachine: random.oneIn(2))
-        default: crash(node, isMachine: random.oneIn(2))
+            simulation.crash(node, isMachine: random.oneIn(2))
+            simulation.crash(anyNode, isMachine: random.oneIn(2))
+        default: simulation.crash(node, isMachine: random.oneIn(2))
         }
     }
 
     /// Drops all outgoing traffic of a node, and crashes it soon after.
-    func mute(_ node: NodeID) {
+    private func mute(_ node: NodeID) {
         let others = nodes.filter { $0 != node }
         for other in others { network.cut(node, other) }
         scheduler.after(Interval(nanoseconds: random.next(below: 1 << (18 + random.next(below: 8))))) {
             [unowned self] in
             guard hasFaults else { return }
-            crash(node, isMachine: random.oneIn(2))
+            simulation.crash(node, isMachine: random.oneIn(2))
             for other in others { network.heal(node, other) }
         }
-    }
-
-    /// A random node. In a large cluster, the members of busy groups are chosen more often than the idle nodes.
-    var anyNode: NodeID {
-        if plan.layout.isLarge, random.oneIn(2), let node = pick(cluster.busyNodes) { return node }
-        return NodeID(UInt16(1 + random.next(below: UInt64(size))))
     }
 
     private var anyPair: (NodeID, NodeID) {
@@ -166,18 +181,12 @@ extension Simulation {
         return (a, b)
     }
 
-    /// Returns a random duration between `low` and `high`, biased towards short ones.
-    func some(_ low: Interval, _ high: Interval) -> Interval {
-        let span = high.nanoseconds - low.nanoseconds
-        return low + Interval(nanoseconds: min(random.next(below: span), random.next(below: span)))
-    }
-
     /// Repeats an action at random intervals with this mean, until the faults end.
     func chain(_ mean: Interval?, _ action: @escaping () -> Void) {
         guard let mean else { return }
         scheduler.after(Interval(nanoseconds: random.next(below: 2 * mean.nanoseconds))) { [unowned self] in
             guard hasFaults else { return }
-            if now >= faultsPausedUntil { action() }
+            if now >= pausedUntil { action() }
             chain(mean, action)
         }
     }
@@ -186,7 +195,7 @@ extension Simulation {
     private func revive() {
         scheduler.after(.milliseconds(20)) { [unowned self] in
             guard hasFaults else { return }
-            for node in nodes where process(node) == nil && random.oneIn(30) { start(node) }
+            for node in nodes where process(node) == nil && random.oneIn(30) { simulation.start(node) }
             revive()
         }
     }
@@ -209,7 +218,7 @@ extension Simulation {
             let (a, b) = anyPair
             cut([(a, b), (b, a)])
         case 2: isolate(anyNode, isOneWay: true)
-        case 3 where size > 3:
+        case 3 where simulation.size > 3:
             // The cluster splits into two sides, of which one is a majority.
             let side = nodes.filter { _ in random.oneIn(2) }
             let others = nodes.filter { !side.contains($0) }
@@ -231,15 +240,37 @@ extension Simulation {
 
     func cut(_ directions: [(NodeID, NodeID)], for duration: Interval? = nil) {
         for (from, to) in directions {
-            trace.note(from, "cut", UInt64(to.rawValue), 0)
+            simulation.trace.note(from, "cut", UInt64(to.rawValue), 0)
             network.cut(from, to)
         }
         scheduler.after(duration ?? some(.milliseconds(50), .seconds(6))) { [unowned self] in
             guard hasFaults else { return }
             for (from, to) in directions {
-                trace.note(from, "healed", UInt64(to.rawValue), 0)
+                simulation.trace.note(from, "healed", UInt64(to.rawValue), 0)
                 network.heal(from, to)
             }
+        }
+    }
+
+    /// May inject a fault at a leader's election or first commit, when mistakes about terms are most likely to show.
+    func leaderAdvanced(_ process: SimulatedProcess, isFirstCommit: Bool) {
+        if plant == .changeBeforeBarrier && !isFirstCommit { membership.removeAnyMember(at: process) }
+        guard isActive, plan.newLeaderFaultOdds > 0 else { return }
+        if leadersLeft == 0 {
+            guard now >= nextSeries, random.oneIn(plan.newLeaderFaultOdds) else { return }
+            // Several leaders in a row get a fault, and then the cluster has time to recover.
+            leadersLeft = 1 + random.next(below: plan.divergesLogs ? 12 : 6)
+        }
+        // Muting new leaders makes logs diverge. Killing one at its first commit tests that the commit survives.
+        guard random.oneIn(2) || (plan.divergesLogs && isFirstCommit) else { return }
+        leadersLeft -= 1
+        if leadersLeft == 0 { nextSeries = now + Interval(nanoseconds: random.next(below: 6_000_000_000)) }
+        if !isFirstCommit && (plan.divergesLogs || random.oneIn(2)) { return mute(process.node) }
+        let spread: UInt64 = plan.divergesLogs ? 8 : isFirstCommit ? 12 : 18
+        let wait = Interval(nanoseconds: random.next(below: 1 << (8 + random.next(below: spread))))
+        scheduler.after(wait) { [unowned self] in
+            guard hasFaults, process.isAlive else { return }
+            if isFirstCommit { simulation.crash(process.node, isMachine: random.oneIn(2)) } else { hit(process.node) }
         }
     }
 }

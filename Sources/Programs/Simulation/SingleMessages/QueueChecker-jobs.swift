@@ -7,9 +7,9 @@ import Replication
 import Topology
 
 // The invariants of job keys, moves and listings that involve more than one queue's log.
-extension Checker {
+extension QueueChecker {
     private func jobProfile(of queue: QueueRecord) -> JobProfile? {
-        queue.name.hasPrefix("q") ? simulation.plan.profile(of: queue.name).jobs : nil
+        queue.name.hasPrefix("q") ? plan.profile(of: queue.name).jobs : nil
     }
 
     /// A model that is rebuilt after the loss of a majority may belong to a queue that is no longer known.

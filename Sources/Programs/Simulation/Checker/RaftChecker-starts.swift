@@ -3,7 +3,7 @@ import Primitives
 import Replication
 import Topology
 
-extension Checker {
+extension RaftChecker {
     /// Checks that a recovered data directory has every term, vote and entry that it has acknowledged to its peers.
     func recovered(_ node: NodeID, _ store: RecoveredStore) {
         if !store.mayVote {
@@ -25,13 +25,13 @@ extension Checker {
     /// Checks that every recovered replica may vote, unless the disk was damaged or rolled back.
     func restored(_ process: SimulatedProcess) {
         guard !simulation.isSuspect(process.node), !forgetful.contains(process.shard.store) else { return }
-        for group in process.replicaGroups where process.shard(of: group).replicaState(of: group)?.mayVote == false {
+        for group in process.replicaGroups where process.state(of: group)?.mayVote == false {
             fail("a crash costs no vote", "\(process.node) starts without a vote in \(group)")
         }
     }
 
     private func checkPromises(of node: NodeID, _ store: RecoveredStore) {
-        let metadata = Checker.metadata(in: store)
+        let metadata = RaftChecker.metadata(in: store)
         for (group, promise) in promises(of: store.storeID) {
             guard let found = store.groups.first(where: { $0.group == group }) else {
                 // The log needs no removal record once the metadata snapshot contains the queue's deletion.
@@ -82,5 +82,22 @@ extension Checker {
 
     private func promises(of store: StoreID) -> [(GroupID, Promise)] {
         promises.filter { $0.key.store == store }.map { ($0.key.group, $0.value) }.sorted { $0.0 < $1.0 }
+    }
+
+    /// An interrupted snapshot transfer may overwrite only uncommitted entries. The recovered log must therefore be at
+    /// least as up to date as any committed entry that the replica has acknowledged.
+    private func checkBound(of promise: Promise, in found: RecoveredGroup, at node: NodeID) {
+        let committed = committed[found.group] ?? []
+        let index = promise.acknowledged
+        guard let last = found.usableEntries.last, found.usableEntries.count == found.entries.count,
+            index.rawValue <= UInt64(committed.count), index > found.snapshot?.index ?? .zero,
+            committed[Int(index.rawValue) - 1].term == promise.acknowledgedTerm
+        else { return }
+        if (last.term, last.index) < (promise.acknowledgedTerm, index) {
+            fail(
+                "durable ⊇ acknowledged",
+                "\(node) acknowledged \(index) of \(promise.acknowledgedTerm) in \(found.group), found up to "
+                    + "\(last.index) of \(last.term) in a transfer")
+        }
     }
 }

@@ -3,7 +3,100 @@ import QuorumQueue
 import Replication
 import Topology
 
-extension Checker {
+/// Keeps a `QueueModel` of each queue and a record of each published message, and checks what clients are told.
+final class QueueChecker: SimulationComponent {
+    struct Published {
+        var group: GroupID
+        var stamp: MessageStamp
+        var isConfirmed = false
+        /// The number of deliveries, less those that a client requeued or still held when its connection ended.
+        var settleableDeliveries = 0
+        var isReceived = false
+        var isReceivedFresh = false
+        var isWithdrawn = false
+        /// Identifies the sequence within which the message must stay in order; nil for a delayed message.
+        var line: PublisherLine?
+        /// The message's number in the queue to which an operator has begun to move it.
+        var copy: UInt64?
+    }
+
+    unowned let simulation: Simulation
+    private(set) var models: [GroupID: QueueModel] = [:]
+    /// All published messages, by message number from 1.
+    var published: [Published] = []
+    /// The copies that were published for each message that a transaction moved.
+    private var movedCopies: [UInt64: [UInt64]] = [:]
+    /// Queues that clients have deleted. `deletions` counts the pending deletions with `if-empty`.
+    private var deletedGroups: Set<GroupID> = []
+    private var deletions: [GroupID: Int] = [:]
+    private var deadLetters = DeadLetterCheck()
+    var takeovers = TakeoverCheck()
+    private var publishers: [(group: GroupID, count: UInt64)] = []
+    private(set) var confirmedCount: UInt64 = 0
+    /// The queues that cannot recover from the loss of a majority. An operator deletes them.
+    var abandoned: Set<GroupID> = []
+
+    init(_ simulation: Simulation) { self.simulation = simulation }
+
+    /// Applies a committed entry of a queue or a stream to its model.
+    func apply(_ entry: Entry) {
+        let group = entry.group
+        if simulation.shovels?.checker.apply(entry) == true { return }
+        if simulation.streams?.checker.apply(entry) == true { return }
+        if simulation.mqtt?.model.apply(entry) == true { return }
+        if simulation.applications?.tenant.apply(entry) == true { return }
+        var model =
+            models.removeValue(forKey: group)
+            ?? QueueModel(group, takesLetters: QueueProfile.takesLetters(topology.queue(group: group)?.name))
+        let takesLetters = model.takesLetters
+        if takesLetters { deadLetters.targets.insert(group) }
+        model.machine.planted.activeBug = plant == .lookaheadForgotten ? .forgetsLookahead : plant?.workQueueBug
+        if simulation.options.hasSingleMessages && model.applied == .zero { prepareForJobs(&model) }
+        takeovers.check(entry, model, in: simulation)
+        model.apply(entry) { message($0, in: group, takesLetters: takesLetters) }
+        if entry.index.rawValue % 256 == 0 { model.compareAll() }
+        simulation.trace.log(
+            "\(group), \(topology.queue(group: group)?.name ?? "deleted"), \(entry.index): \(entry.commands)")
+        if let fault = model.fault { fail(fault.invariant, fault.detail) }
+        if let loss = deadLetters.check(model, in: topology) { fail("no loss", loss) }
+        if let duplicate = deadLetters.findDuplicate(model) { fail("dead letters arrive once", duplicate) }
+        if simulation.options.hasWorkQueues { checkKeys(&model) }
+        checkJobEvents(of: model)
+        simulation.metadataChecker.checkType(model, of: group)
+        if entry.header.timestamp > simulation.clocks.latestTime {
+            let lead = entry.header.timestamp.milliseconds - simulation.clocks.latestTime.milliseconds
+            fail("the cluster's time", "\(entry.index) of \(group) is \(lead) ms ahead of all clocks but one")
+        }
+        models[group] = model
+    }
+
+    /// Discards the models of a group whose entries are lost or will be applied again.
+    func forget(_ group: GroupID) {
+        models[group] = nil
+        deadLetters.forget(group)
+        simulation.streams?.checker.forget(group)
+        simulation.shovels?.checker.forget(group)
+    }
+
+    /// Withdraws the confirms of lost messages. Messages that are back in their queue may be delivered as new.
+    func forgetMessages(lostWith surviving: SurvivingReplicas) {
+        if deadLetters.targets.contains(where: surviving.isBroken) { deadLetters.hasLostTarget = true }
+        for index in published.indices {
+            let message = published[index]
+            let isGone = topology.queue(group: message.group) == nil || abandoned.contains(message.group)
+            guard isGone || surviving.isBroken(message.group) else { continue }
+            guard !isGone, let fate = models[message.group]?.fates[UInt64(index) + 1] else {
+                published[index].isConfirmed = false
+                // The publisher may still have the message, and send it again.
+                published[index].isReceivedFresh = false
+                continue
+            }
+            if fate == nil { published[index].isReceivedFresh = false }
+        }
+    }
+
+    // MARK: Publishes
+
     func newPublisher(of group: GroupID) -> UInt64 {
         publishers.append((group, 0))
         return UInt64(publishers.count)
@@ -49,9 +142,7 @@ extension Checker {
 
     // MARK: Deletions
 
-    private func isGone(_ group: GroupID) -> Bool {
-        simulation.abandoned.contains(group) || deletedGroups.contains(group)
-    }
+    private func isGone(_ group: GroupID) -> Bool { abandoned.contains(group) || deletedGroups.contains(group) }
 
     func deleted(_ group: GroupID) {
         deletedGroups.insert(group)
@@ -245,7 +336,10 @@ extension Checker {
     private func hasLetter(_ stamp: MessageStamp) -> Bool {
         deadLetters.hasLostTarget
             || models.contains { group, model in
-                model.takesLetters && (model.fates[stamp.message] != nil || simulation.abandoned.contains(group))
+                model.takesLetters && (model.fates[stamp.message] != nil || abandoned.contains(group))
             }
     }
+
+    /// Must be called before each metadata change.
+    func noteRoutes() { deadLetters.noteRoutes(in: topology, newestMessage: published.count) }
 }

@@ -3,21 +3,28 @@ import Primitives
 import Raft
 import Replication
 
-struct BoundsCheck {
+/// Checks that a shard's memory use, and the work that it does in one tick, stay within the configured limits.
+struct BoundsCheck: SimulationComponent {
+    unowned let simulation: Simulation
     /// The largest single read of any process. A budget may be exceeded by one item.
-    var largestRead = 0
-    var ticks = 0
-    var appliedInTick = 0
+    private var largestRead = 0
+    private var ticks = 0
+    private var appliedInTick = 0
 
     /// Counting all buffers is too slow to be done after every tick.
-    static let tickInterval = 16
-}
+    private static let tickInterval = 16
 
-// Checks that a shard's memory use, and the work that it does in one tick, stay within the configured limits.
-extension Checker {
+    init(_ simulation: Simulation) { self.simulation = simulation }
+
+    mutating func checkTick(of process: SimulatedProcess, _ shard: Shard, _ output: ShardOutput) {
+        appliedInTick = 0
+        checkSentBytes(of: process, output)
+        checkMemory(of: process, shard, output)
+    }
+
     /// Checks that a tick sends a peer no more entries once it has reached `tickBytesLimit` for that peer.
-    func checkSentBytes(of process: SimulatedProcess, _ output: ShardOutput) {
-        let limit = simulation.plan.shard.tickBytesLimit
+    private func checkSentBytes(of process: SimulatedProcess, _ output: ShardOutput) {
+        let limit = plan.shard.tickBytesLimit
         guard output.payloads.reduce(0, { $0 + $1.1.count }) > limit else { return }
         var sent: [NodeID: Int] = [:]
         for (peer, payload) in output.payloads {
@@ -32,27 +39,25 @@ extension Checker {
     }
 
     /// Checks that a tick applies at most `applyLimit` entries to all queues together.
-    func noteApplied(_ index: LogIndex, of group: GroupID, at process: SimulatedProcess) {
+    mutating func noteApplied(_ index: LogIndex, of group: GroupID, at process: SimulatedProcess) {
         guard group != .topology else { return }
-        bounds.appliedInTick += 1
-        guard bounds.appliedInTick > simulation.plan.shard.applyLimit else { return }
-        fail("work", "\(process.node) applies \(bounds.appliedInTick) entries in one tick, up to \(index) of \(group)")
+        appliedInTick += 1
+        guard appliedInTick > plan.shard.applyLimit else { return }
+        fail("work", "\(process.node) applies \(appliedInTick) entries in one tick, up to \(index) of \(group)")
     }
 
-    func checkMemory(of process: SimulatedProcess, _ shard: Shard, _ output: ShardOutput) {
-        for read in output.reads {
-            bounds.largestRead = max(bounds.largestRead, read.byteCount)
-        }
-        bounds.ticks += 1
-        guard bounds.ticks % BoundsCheck.tickInterval == 0 else { return }
-        let limits = simulation.plan.shard
+    private mutating func checkMemory(of process: SimulatedProcess, _ shard: Shard, _ output: ShardOutput) {
+        for read in output.reads { largestRead = max(largestRead, read.byteCount) }
+        ticks += 1
+        guard ticks % BoundsCheck.tickInterval == 0 else { return }
+        let limits = plan.shard
         let use = shard.inspector.memoryUse
         func check(_ bytes: Int, _ limit: Int, _ name: String) {
             if bytes > limit { fail("memory", "\(process.node) holds \(bytes) bytes \(name); the bound is \(limit)") }
         }
         check(use.cached, limits.cacheLimit + use.undurable, "of recent entries")
-        check(use.reading, limits.readBackLimit / 2 + bounds.largestRead, "in reads")
-        check(use.readBuffers, max(limits.readBackLimit / 2, bounds.largestRead), "in read windows")
+        check(use.reading, limits.readBackLimit / 2 + largestRead, "in reads")
+        check(use.readBuffers, max(limits.readBackLimit / 2, largestRead), "in read windows")
         checkProposals(of: process, output, undurable: use.undurable)
     }
 
@@ -63,12 +68,11 @@ extension Checker {
         for case .entry(let entry) in output.records {
             earlier -= entry.bytes.count
             guard entry.group != .topology, entry.header.kind == .commands,
-                process.shard(of: entry.group).inspector.location(of: entry.group, at: entry.index) == nil,
-                let state = process.shard(of: entry.group).replicaState(of: entry.group)
+                process.location(of: entry.group, at: entry.index) == nil, let state = process.state(of: entry.group)
             else { continue }
             if state.role == .leader && state.term == entry.term && !state.isVolatile { hasProposed = true }
         }
-        guard hasProposed, earlier >= simulation.plan.shard.backlogLimit else { return }
+        guard hasProposed, earlier >= plan.shard.backlogLimit else { return }
         fail("memory", "\(process.node) proposes entries while \(earlier) bytes wait for its disk")
     }
 }

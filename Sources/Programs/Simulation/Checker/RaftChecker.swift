@@ -7,7 +7,7 @@ import Replication
 import Topology
 
 /// Checks Raft's safety and durability invariants after every tick, and passes committed entries to the other checkers.
-final class Checker {
+final class RaftChecker: SimulationComponent {
     struct GroupTerm: Hashable {
         var group: GroupID
         var term: Term
@@ -93,14 +93,10 @@ final class Checker {
     var removedReplicas = RemovedReplicas()
     /// The data directories that were rolled back to an older copy.
     var forgetful: Set<StoreID> = []
-    /// The data directories that were ever unmounted.
-    var displaced: Set<StoreID> = []
     /// The data directories that were permanently lost as part of a majority.
     var givenUp: Set<StoreID> = []
     /// The incarnation and start time of each node's newest process that has had a peer link.
     var speakers: [NodeID: (incarnation: Incarnation, since: Instant)] = [:]
-    /// The index at which each request has changed the metadata.
-    var changed: [TopologyRequestID: LogIndex] = [:]
     /// All applied entries, kept only in runs that may lose committed entries.
     var history: [GroupID: [Entry]] = [:]
     /// The end of each group's longest surviving log, from the loss of a majority until the next election.
@@ -112,50 +108,20 @@ final class Checker {
     /// Leaders that have committed nothing in their term.
     var uncommitted: Set<Replica> = []
     var disks: [StoreID: DiskLog] = [:]
-    var leaderTerms: [GroupID: LeaderTerm] = [:]
-    var models: [GroupID: QueueModel] = [:]
-    var topology = Topology()
-    var topologyApplied: LogIndex { topology.lastApplied }
-    /// The index at which each feature that affects the rules of queues was enabled.
-    var enabledAt: [ClusterFeature: LogIndex] = [:]
-    var bounds = BoundsCheck()
-    var takeovers = TakeoverCheck()
+    var bounds: BoundsCheck
+    let elections: ElectionCauseCheck
 
-    struct Published {
-        var group: GroupID
-        var stamp: MessageStamp
-        var isConfirmed = false
-        /// The number of deliveries, less those that a client requeued or still held when its connection ended.
-        var settleableDeliveries = 0
-        var isReceived = false
-        var isReceivedFresh = false
-        var isWithdrawn = false
-        /// Identifies the sequence within which the message must stay in order; nil for a delayed message.
-        var line: PublisherLine?
-        /// The message's number in the queue to which an operator has begun to move it.
-        var copy: UInt64?
+    init(_ simulation: Simulation) {
+        self.simulation = simulation
+        bounds = BoundsCheck(simulation)
+        elections = ElectionCauseCheck(simulation)
     }
-
-    /// All published messages, by message number from 1.
-    var published: [Published] = []
-    /// The copies that were published for each message that a transaction moved.
-    var movedCopies: [UInt64: [UInt64]] = [:]
-    /// Queues that clients have deleted. `deletions` counts the pending deletions with `if-empty`.
-    var deletedGroups: Set<GroupID> = []
-    var deletions: [GroupID: Int] = [:]
-    var deadLetters = DeadLetterCheck()
-    var publishers: [(group: GroupID, count: UInt64)] = []
-    var confirmedCount: UInt64 = 0
-
-    init(_ simulation: Simulation) { self.simulation = simulation }
-
-    func fail(_ invariant: String, _ detail: String) { simulation.fail(invariant, detail) }
 
     // MARK: Ticks
 
     /// Checks the output of a shard's tick, before any of it is written or sent.
     func observe(_ process: SimulatedProcess, _ shard: Shard, _ output: ShardOutput) {
-        takeovers.observe(process)
+        queueChecker.takeovers.observe(process)
         guard isWatched(process, shard, output) else { return }
         var truncated: [GroupID: LogIndex] = [:]
         for record in output.records {
@@ -186,7 +152,7 @@ final class Checker {
             // The last messages of a removed replica must not be attributed to its successor.
             for item in PeerPayloadItem.items(of: payload) where item.kind == .raft {
                 let replica = StoredReplica(store: process.shard.store, group: item.group)
-                if let instance = removedReplicas.speaker(replica, at: simulation.now), !isOwnWord(item, of: process) {
+                if let instance = removedReplicas.speaker(replica, at: now), !isOwnWord(item, of: process) {
                     heard(item, from: instance, to: to)
                     continue
                 }
@@ -195,7 +161,7 @@ final class Checker {
         }
         for event in output.events { observe(event, process) }
         let groups =
-            simulation.plan.load.idleQueues < ActiveGroups.minimumIdleQueues
+            plan.load.idleQueues < ActiveGroups.minimumIdleQueues
             ? shard.replicaGroups
             : process.activeGroups[shard.number, default: ActiveGroups()].select(in: shard, after: output)
         for group in groups {
@@ -219,7 +185,7 @@ final class Checker {
     /// soon after its predecessor was removed.
     private func isOwnWord(_ item: PeerPayloadItem, of process: SimulatedProcess) -> Bool {
         guard case .appendReply(let reply)? = item.raftMessage, reply.isAccepted,
-            let state = process.shard(of: item.group).replicaState(of: item.group), state.term == reply.term
+            let state = process.state(of: item.group), state.term == reply.term
         else { return false }
         return isOnDisk(process, item.group, reply.index)
     }
@@ -236,13 +202,12 @@ final class Checker {
     private func appended(_ process: SimulatedProcess, _ entry: Entry, isCertain: Bool) {
         // Entries that arrive with a snapshot may appear in the log after a restart during the transfer. Above the
         // commit index, log matching holds again only when all of them are known to be committed.
-        let state = process.shard(of: entry.group).replicaState(of: entry.group)
+        let state = process.state(of: entry.group)
         let isCounted = state.map { $0.mayVote && $0.isJoined || entry.index <= $0.commit.next } ?? false
-        let isOwn =
-            isCounted && process.shard(of: entry.group).inspector.term(of: entry.group, at: entry.index) == entry.term
+        let isOwn = isCounted && process.term(of: entry.group, at: entry.index) == entry.term
         let previous =
             isCertain && isOwn
-            ? process.shard(of: entry.group).inspector.term(of: entry.group, at: entry.index - 1) : nil
+            ? process.term(of: entry.group, at: entry.index - 1) : nil
         let name = EntryName(group: entry.group, index: entry.index, term: entry.term)
         guard let known = entries[name] else {
             entries[name] = (entry.header.checksum, previous)
@@ -281,8 +246,8 @@ final class Checker {
             // The candidate's own vote binds it only once it leads.
             revealed = Term(vote.term.rawValue - 1)
             checkCandidacy(of: process, item.group, in: vote.term)
-            leaderTerms[item.group]?.challenged(in: vote.term, at: simulation.now)
-            if vote.isTransfer { noteTransfer(to: process, item.group, in: vote.term) }
+            elections.leaderTerms[item.group]?.challenged(in: vote.term, at: now)
+            if vote.isTransfer { elections.noteTransfer(to: process, item.group, in: vote.term) }
         case .voteReply(let reply):
             revealed = reply.term
             if reply.isGranted { voted(item.group, reply.term, voter: process, for: node) }
@@ -293,24 +258,24 @@ final class Checker {
             let isThere = truncated.map { reply.index < $0 } ?? true
             if isThere { checkAcknowledgement(reply, of: process, in: item.group) }
             if reply.isAccepted, isThere, reply.index > promises[replica]?.acknowledged ?? .zero,
-                let term = process.shard(of: item.group).inspector.term(of: item.group, at: reply.index)
+                let term = process.term(of: item.group, at: reply.index)
             {
                 promises[replica, default: Promise()].acknowledged = reply.index
                 promises[replica, default: Promise()].acknowledgedTerm = term
             }
         case .timeoutNow(let term):
             revealed = term
-            leaderTerms[item.group]?.movedAt = simulation.now
+            elections.leaderTerms[item.group]?.movedAt = now
             simulation.coverage.add(.transfer)
         case .leaderGone(let term):
             revealed = term
             // A replica with an unverified log forces the group into a new term.
-            if let latest = leaderTerms[item.group], latest.term < term {
-                leaderTerms[item.group]?.movedAt = simulation.now
+            if let latest = elections.leaderTerms[item.group], latest.term < term {
+                elections.leaderTerms[item.group]?.movedAt = now
             }
         }
         // Messages that waited for a sync while the group was deleted are not binding.
-        guard process.shard(of: item.group).replicaState(of: item.group) != nil else { return }
+        guard process.state(of: item.group) != nil else { return }
         if revealed > promises[replica]?.term ?? .zero { promises[replica, default: Promise()].term = revealed }
     }
 
@@ -325,7 +290,7 @@ final class Checker {
     func becameLeader(_ process: SimulatedProcess, _ group: GroupID, _ term: Term) {
         simulation.totals.elections += 1
         simulation.trace.log("\(process.node) leads \(group) in \(term)")
-        checkCause(process, group, term)
+        elections.checkCause(process, group, term)
         let name = GroupTerm(group: group, term: term)
         if let known = leaders[name] {
             fail("one leader per term", "\(known) and \(process.node) lead \(group) in \(term)")
@@ -333,13 +298,13 @@ final class Checker {
         leaders[name] = process.node
         checkOwnVote(of: process, group, in: term)
         // A group that was deleted in the same tick has no log any more.
-        guard let state = process.shard(of: group).replicaState(of: group) else { return }
+        guard let state = process.state(of: group) else { return }
         checkElection(process, state, in: term)
         checkFirstLeader(process, group, in: term)
-        let base = Int(process.shard(of: group).inspector.base(of: group).rawValue)
+        let base = Int(process.base(of: group).rawValue)
         for (position, entry) in (committed[group] ?? []).enumerated() where position >= base && entry.seenIn < term {
             let index = LogIndex(UInt64(position) + 1)
-            let own = process.shard(of: group).inspector.term(of: group, at: index)
+            let own = process.term(of: group, at: index)
             guard own == entry.term else {
                 fail(
                     "leader completeness",
@@ -349,7 +314,7 @@ final class Checker {
             }
         }
         uncommitted.insert(Replica(node: process.node, group: group))
-        simulation.leaderAdvanced(process, isFirstCommit: false)
+        faults.leaderAdvanced(process, isFirstCommit: false)
     }
 
     // MARK: Commits
@@ -363,7 +328,7 @@ final class Checker {
         }
         if state.role == .leader, let before, before.role == .leader, before.term == state.term,
             state.commit > before.commit,
-            process.shard(of: group).inspector.term(of: group, at: state.commit) != state.term
+            process.term(of: group, at: state.commit) != state.term
         {
             fail(
                 "commit rule",
@@ -373,25 +338,25 @@ final class Checker {
         if state.role == .leader, let before, state.commit > before.commit,
             uncommitted.remove(Replica(node: process.node, group: group)) != nil
         {
-            simulation.leaderAdvanced(process, isFirstCommit: true)
+            faults.leaderAdvanced(process, isFirstCommit: true)
         }
         if let before {
             checkCommit(process, state, from: before)
             if before.role == .leader, state.role != .leader, state.term == before.term {
-                leaderTerms[group]?.resigned(process.node, in: state.term)
+                elections.leaderTerms[group]?.resigned(process.node, in: state.term)
             }
         }
         if state.applied > state.commit { fail("apply after commit", "\(process.node) in \(group)") }
         var list: [Committed] = []
         swap(&list, &committed[group, default: []])
-        let base = process.shard(of: group).inspector.base(of: group)
+        let base = process.base(of: group)
         if base.rawValue > UInt64(list.count) {
             fail("snapshot", "\(process.node) has one of \(group) at \(base), committed is \(list.count)")
             return
         }
         var index = max(before?.commit ?? .zero, base).next
         while index <= state.commit {
-            let term = process.shard(of: group).inspector.term(of: group, at: index) ?? .zero
+            let term = process.term(of: group, at: index) ?? .zero
             let position = Int(index.rawValue) - 1
             if position < list.count {
                 if list[position].term != term {
@@ -407,7 +372,7 @@ final class Checker {
         }
         index = max(before?.applied ?? .zero, base).next
         while index <= state.applied && simulation.failure == nil {
-            noteApplied(index, of: group, at: process)
+            bounds.noteApplied(index, of: group, at: process)
             applied(process, group, index, &list[Int(index.rawValue) - 1])
             index = index.next
         }
@@ -419,7 +384,7 @@ final class Checker {
         _ process: SimulatedProcess, _ group: GroupID, _ index: LogIndex, _ committed: inout Committed
     ) {
         let checksum: UInt32
-        if let location = process.shard(of: group).inspector.location(of: group, at: index) {
+        if let location = process.location(of: group, at: index) {
             checksum = location.checksum
         } else if let entry = process.shard(of: group).inspector.entryInMemory(of: group, at: index) {
             checksum = CRC32C.checksum(entry.bytes)
@@ -437,9 +402,7 @@ final class Checker {
         guard let entry = unapplied.removeValue(forKey: name) else {
             return fail("checker", "\(process.node) applied \(index) of \(group), which was never appended")
         }
-        if simulation.plan.disks.losesEntries { history[group, default: []].append(entry) }
-        guard group == .topology else { return apply(entry) }
-        deadLetters.noteRoutes(in: topology, newestMessage: published.count)
-        apply(metadata: entry)
+        if plan.disks.losesEntries { history[group, default: []].append(entry) }
+        if group == .topology { simulation.metadataChecker.apply(entry) } else { queueChecker.apply(entry) }
     }
 }

@@ -5,19 +5,21 @@ import QuorumQueue
 import Replication
 import Topology
 
-extension Checker {
-    /// Compares the states of replicas that have applied the same entries.
-    func compareStates() {
-        let digest = Checker.digest(topology)
-        for process in simulation.processes where process.node != simulation.strays.stranded {
+/// Compares the state machine of each replica with the reference machine that has applied the same entries.
+struct StateComparison: SimulationComponent {
+    unowned let simulation: Simulation
+
+    func run() {
+        let digest = Self.digest(topology)
+        for process in processes where process.node != directories.stranded {
             simulation.streams?.checker.compareStates(of: process)
             simulation.shovels?.checker.compareStates(of: process)
             simulation.mqtt?.model.compareStates(of: process)
             for group in process.replicaGroups {
-                guard let state = process.shard(of: group).replicaState(of: group) else { continue }
+                guard let state = process.state(of: group) else { continue }
                 if group == .topology {
-                    if state.applied == topologyApplied, state.applied > .zero,
-                        Checker.digest(process.shard.topology) != digest
+                    if state.applied == topology.lastApplied, state.applied > .zero,
+                        Self.digest(process.shard.topology) != digest
                     {
                         fail("equal states", "the topology of \(process.node) differs at \(state.applied)")
                     }
@@ -43,24 +45,7 @@ extension Checker {
     }
 
     private func machine(of group: GroupID) -> QueueMachine? {
-        models[group]?.machine ?? simulation.applications?.tenant.machines[group]
-    }
-
-    /// An interrupted snapshot transfer may overwrite only uncommitted entries. The recovered log must therefore be at
-    /// least as up to date as any committed entry that the replica has acknowledged.
-    func checkBound(of promise: Promise, in found: RecoveredGroup, at node: NodeID) {
-        let committed = committed[found.group] ?? []
-        let index = promise.acknowledged
-        guard let last = found.usableEntries.last, found.usableEntries.count == found.entries.count,
-            index.rawValue <= UInt64(committed.count), index > found.snapshot?.index ?? .zero,
-            committed[Int(index.rawValue) - 1].term == promise.acknowledgedTerm
-        else { return }
-        if (last.term, last.index) < (promise.acknowledgedTerm, index) {
-            fail(
-                "durable ⊇ acknowledged",
-                "\(node) acknowledged \(index) of \(promise.acknowledgedTerm) in \(found.group), found up to "
-                    + "\(last.index) of \(last.term) in a transfer")
-        }
+        queueChecker.models[group]?.machine ?? simulation.applications?.tenant.machines[group]
     }
 
     private static func digest(_ topology: Topology) -> UInt32 {

@@ -30,11 +30,9 @@ struct KeyRecords {
     }
 }
 
-extension Checker {
+extension QueueChecker {
     private func grouping(of queue: GroupID) -> Grouping? {
-        topology.queue(group: queue).map {
-            $0.name.hasPrefix("q") ? simulation.plan.profile(of: $0.name).grouping : .never
-        }
+        topology.queue(group: queue).map { $0.name.hasPrefix("q") ? plan.profile(of: $0.name).grouping : .never }
     }
 
     /// Sets the order that consumers may expect of the newest message in grouped queues.

@@ -4,7 +4,7 @@ import Replication
 import Topology
 
 // Checks the quorums of elections, commits and membership changes. Members are identified by data directory.
-extension Checker {
+extension RaftChecker {
     func instance(of group: GroupID, in process: SimulatedProcess) -> ReplicaInstance {
         let store = process.shard.store
         return ReplicaInstance(store: store, since: instances[StoredReplica(store: store, group: group)] ?? 0)
@@ -57,7 +57,9 @@ extension Checker {
                 ReplicaInstance($0) != instance
             }
             // The group had removed this member before all the others were permanently lost.
-            guard !others.allSatisfy({ givenUp.contains($0.store) }) else { return simulation.abandon(group) }
+            guard !others.allSatisfy({ givenUp.contains($0.store) }) else {
+                return MajorityLoss(simulation: simulation).abandon(group)
+            }
             fail(
                 "removal",
                 "\(process.node) removes its replica of \(group), although no majority has all entries without it")
@@ -65,7 +67,7 @@ extension Checker {
     }
 
     func voters(_ process: SimulatedProcess, of group: GroupID) -> [GroupDescriptor.Member] {
-        process.shard(of: group).inspector.configurations(of: group).last?.descriptor.members.filter {
+        process.configurations(of: group).last?.descriptor.members.filter {
             $0.role == .voter
         } ?? []
     }
@@ -114,14 +116,14 @@ extension Checker {
         // A replica whose stored membership is damaged has lost its vote, and may have an outdated configuration.
         guard state.mayVote else { return }
         let group = state.group
-        let all = process.shard(of: group).inspector.configurations(of: group)
+        let all = process.configurations(of: group)
         let end = LogIndex(UInt64(committed[group]?.count ?? 0))
         if all.count(where: { $0.index > end }) > 1 {
             fail("one change at a time", "\(process.node) has \(all.map(\.index)) in \(group), committed is \(end)")
         }
         if state.role == .leader, before?.role == .leader, before?.term == state.term,
             state.configurationIndex > before?.configurationIndex ?? .zero,
-            process.shard(of: group).inspector.term(of: group, at: state.commit) != state.term
+            process.term(of: group, at: state.commit) != state.term
         {
             fail(
                 "change after commit",
@@ -204,18 +206,37 @@ extension Checker {
         configurations[group]?.append(found)
         simulation.coverage.add(.configurationChange)
         let learners = known.descriptor.members.filter { $0.role == .learner }
-        if learners.contains(where: { found.descriptor.voters.contains(Checker.ReplicaInstance($0)) }) {
+        if learners.contains(where: { found.descriptor.voters.contains(RaftChecker.ReplicaInstance($0)) }) {
             simulation.coverage.add(.promotion)
         }
     }
+
+    /// Checks that a restarted candidate uses a new term. Votes for its old process may rest on lost entries.
+    func checkCandidacy(of process: SimulatedProcess, _ group: GroupID, in term: Term) {
+        let ballot = Ballot(group: group, term: term, voter: instance(of: group, in: process))
+        guard let earlier = candidacies.updateValue(process.startedAt, forKey: ballot), earlier != process.startedAt,
+            term > Term(1), !forgetful.contains(process.shard.store), !simulation.isSuspect(process.node),
+            !plan.disks.losesEntries
+        else { return }
+        fail("one candidacy per term", "\(process.node) asks for votes in \(term) of \(group) again after a restart")
+    }
+
+    func checkOwnVote(of process: SimulatedProcess, _ group: GroupID, in term: Term) {
+        guard candidacies[Ballot(group: group, term: term, voter: instance(of: group, in: process))] != nil else {
+            return
+        }
+        voted(group, term, voter: process, for: process.node)
+        guard let disk = disks[process.shard.store], disk.votedTerms[group] ?? .zero < term else { return }
+        fail("durable ⊇ acknowledged", "\(process.node) leads \(group) in \(term) before its own vote is durable")
+    }
 }
 
-extension Checker.ReplicaInstance {
+extension RaftChecker.ReplicaInstance {
     init(_ member: GroupDescriptor.Member) { self.init(store: member.store, since: member.since) }
 }
 
 extension GroupDescriptor {
-    fileprivate var voters: [Checker.ReplicaInstance] {
-        members.filter { $0.role == .voter }.map { Checker.ReplicaInstance($0) }
+    fileprivate var voters: [RaftChecker.ReplicaInstance] {
+        members.filter { $0.role == .voter }.map { RaftChecker.ReplicaInstance($0) }
     }
 }

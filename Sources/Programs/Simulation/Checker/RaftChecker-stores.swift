@@ -6,9 +6,7 @@ import Replication
 import Topology
 
 // Checks for data directories that are unmounted, replaced or rolled back, and for the processes on them.
-extension Checker {
-    func unmounted(_ store: StoreID) { displaced.insert(store) }
-
+extension RaftChecker {
     /// Records that a data directory is permanently lost or set aside.
     func lost(_ store: StoreID) {
         forgetful.remove(store)
@@ -26,10 +24,8 @@ extension Checker {
     /// Runs the checks of every tick, and returns whether the Raft checks apply too. They do not apply to a stranded
     /// witness, whose log the checker has discarded. That process must never write an entry.
     func isWatched(_ process: SimulatedProcess, _ shard: Shard, _ output: ShardOutput) -> Bool {
-        bounds.appliedInTick = 0
-        checkSentBytes(of: process, output)
-        checkMemory(of: process, shard, output)
-        guard process.node == simulation.strays.stranded else { return true }
+        bounds.checkTick(of: process, shard, output)
+        guard process.node == directories.stranded else { return true }
         for case .entry(let entry) in output.records {
             fail(
                 "histories never merge", "\(process.node) writes \(entry.index) of \(entry.group) into its old history")
@@ -42,7 +38,7 @@ extension Checker {
         for store in stores { forgetPromises(of: store) }
         votes = votes.filter { !stores.contains($0.key.voter.store) }
         lostMajority([], surviving)
-        forgetMessages(lostWith: surviving)
+        queueChecker.forgetMessages(lostWith: surviving)
     }
 
     // MARK: Processes
@@ -89,17 +85,9 @@ extension Checker {
 
     // MARK: Data directories
 
-    /// Checks that the metadata replaces a node's data directory only if that was lost or unmounted.
-    func checkReplacement(of node: NodeID, by store: StoreID) {
-        guard let old = topology.stores(of: node).dropLast().last?.store, !old.isAwaited, !store.isAwaited,
-            !displaced.contains(old)
-        else { return }
-        fail("replacement", "\(node) is recorded with \(store), but never lost \(old)")
-    }
-
     /// Checks that no group needs a data directory that is permanently refused.
     func checkRetirement(of store: StoreID, at node: NodeID) {
-        for group in simulation.expectedGroups {
+        for group in cluster.expectedGroups {
             guard let member = configurations[group]?.last?.descriptor.member(node), member.store == store,
                 member.role == .voter
             else { continue }
@@ -119,7 +107,7 @@ extension Checker {
         guard let last = committed[group]?.last else { return true }
         let index = LogIndex(UInt64(committed[group]?.count ?? 0))
         // A leader uses a new configuration before it is committed.
-        let known = simulation.processes.compactMap { $0.shard(of: group).inspector.configurations(of: group).last }
+        let known = processes.compactMap { $0.configurations(of: group).last }
         return ([configurations[group]?.last].compactMap(\.self) + known).contains { configuration in
             let voters = configuration.descriptor.members.filter { $0.role == .voter && !givenUp.contains($0.store) }
             let count = voters.count { counts($0) && disks[$0.store]?.has(group, index, of: last.term) ?? false }

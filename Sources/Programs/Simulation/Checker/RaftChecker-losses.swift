@@ -3,11 +3,11 @@ import Replication
 import Topology
 
 // After the permanent loss of a majority, only data that no surviving disk holds may be gone.
-extension Checker {
+extension RaftChecker {
     /// Rewinds the checker to the surviving logs. All processes are down, and the data directories `stores` are lost.
     func lostMajority(_ stores: [StoreID], _ surviving: SurvivingReplicas) {
         givenUp.formUnion(stores)
-        simulation.cluster.operatorChecks.recovered = surviving
+        cluster.operatorChecks.recovered = surviving
         for group in configurations.keys { configurations[group] = configurations[group]?.map { leveled($0) } }
         let broken = committed.keys.sorted().filter { surviving.isBroken($0) }
         for group in broken {
@@ -21,11 +21,8 @@ extension Checker {
         for group in unborn {
             committed[group] = nil
             configurations[group] = nil
-            models[group] = nil
             history[group] = nil
-            deadLetters.forget(group)
-            simulation.streams?.checker.forget(group)
-            simulation.shovels?.checker.forget(group)
+            queueChecker.forget(group)
             simulation.mqtt?.model.remove(group)
         }
         // Indices and terms that only the lost disks knew may be reused for other entries and leaders.
@@ -36,7 +33,7 @@ extension Checker {
         leaders = leaders.filter { !affected.contains($0.key.group) }
         acknowledgements = acknowledgements.filter { !affected.contains($0.key.group) }
         uncommitted = []
-        leaderTerms = [:]
+        elections.leaderTerms = [:]
     }
 
     private func isCommitted(_ name: EntryName) -> Bool {
@@ -55,46 +52,19 @@ extension Checker {
         configurations[group] = configurations[group]?.filter { $0.index.rawValue <= UInt64(count) }
         guard let entries = history[group], entries.count > count else { return }
         history[group] = Array(entries.prefix(count))
-        guard group != .topology else {
-            deadLetters.noteRoutes(in: topology, newestMessage: published.count)
-            topology = Topology()
-            for entry in entries.prefix(count) { _ = topology.apply(entry) }
-            changed = changed.filter { $0.value <= topologyApplied }
-            return
-        }
-        models[group] = nil
-        deadLetters.forget(group)
-        simulation.streams?.checker.forget(group)
-        simulation.shovels?.checker.forget(group)
+        guard group != .topology else { return simulation.metadataChecker.rewind(to: entries.prefix(count)) }
+        queueChecker.forget(group)
         simulation.mqtt?.model.forget(group)
-        for entry in entries.prefix(count) { apply(entry) }
-    }
-
-    /// Withdraws the confirms of lost messages. Messages that are back in their queue may be delivered as new.
-    func forgetMessages(lostWith surviving: SurvivingReplicas) {
-        if deadLetters.targets.contains(where: surviving.isBroken) { deadLetters.hasLostTarget = true }
-        for index in published.indices {
-            let message = published[index]
-            let isGone = topology.queue(group: message.group) == nil || simulation.abandoned.contains(message.group)
-            guard isGone || surviving.isBroken(message.group) else { continue }
-            guard !isGone, let fate = models[message.group]?.fates[UInt64(index) + 1] else {
-                published[index].isConfirmed = false
-                // The publisher may still have the message, and send it again.
-                published[index].isReceivedFresh = false
-                continue
-            }
-            if fate == nil { published[index].isReceivedFresh = false }
-        }
+        for entry in entries.prefix(count) { queueChecker.apply(entry) }
     }
 
     /// Checks that the first leader after the loss of a majority has the longest surviving log.
     func checkFirstLeader(_ process: SimulatedProcess, _ group: GroupID, in term: Term) {
-        guard let longest = longest.removeValue(forKey: group),
-            longest.index > process.shard(of: group).inspector.base(of: group)
+        guard let longest = longest.removeValue(forKey: group), longest.index > process.base(of: group)
         else {
             return
         }
-        let own = process.shard(of: group).inspector.term(of: group, at: longest.index)
+        let own = process.term(of: group, at: longest.index)
         if own != longest.term {
             fail(
                 "longest survivor",

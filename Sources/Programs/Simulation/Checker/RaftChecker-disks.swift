@@ -75,7 +75,7 @@ struct DiskLog {
     }
 }
 
-extension Checker {
+extension RaftChecker {
     func stage(_ process: SimulatedProcess, _ output: ShardOutput) {
         var records: [DiskLog.Record] = []
         for record in output.records {
@@ -87,7 +87,7 @@ extension Checker {
             switch record {
             case .entry(let entry):
                 // Entries that arrive with a snapshot are not part of the replica's own log.
-                if process.shard(of: entry.group).inspector.term(of: entry.group, at: entry.index) == entry.term {
+                if process.term(of: entry.group, at: entry.index) == entry.term {
                     records.append(.entry(entry.group, entry.index, entry.term))
                 }
             case .truncate(let group, let from): records.append(.truncation(group, from))
@@ -101,22 +101,22 @@ extension Checker {
 
     func synced(_ ticket: UInt64, on store: StoreID) {
         disks[store]?.synced(ticket)
-        removedReplicas.synced(ticket, on: store, at: simulation.now)
+        removedReplicas.synced(ticket, on: store, at: now)
     }
 
     /// Whether the entry that the replica has at `index` is on its disk, by itself or covered by a snapshot.
     func isOnDisk(_ process: SimulatedProcess, _ group: GroupID, _ index: LogIndex) -> Bool {
         guard let disk = disks[process.shard.store] else { return true }
-        guard index > process.shard(of: group).inspector.base(of: group) else { return disk.covers(group, index) }
-        return disk.term(of: group, at: index) == process.shard(of: group).inspector.term(of: group, at: index)
+        guard index > process.base(of: group) else { return disk.covers(group, index) }
+        return disk.term(of: group, at: index) == process.term(of: group, at: index)
     }
 
     func checkAcknowledgement(_ reply: AppendReply, of process: SimulatedProcess, in group: GroupID) {
         // A replica that was deleted or replaced in the same tick can no longer be checked.
-        guard reply.isAccepted, reply.mayVote, let state = process.shard(of: group).replicaState(of: group),
+        guard reply.isAccepted, reply.mayVote, let state = process.state(of: group),
             state.isVoter || reply.index <= state.lastIndex, !isOnDisk(process, group, reply.index)
         else { return }
-        let term = process.shard(of: group).inspector.term(of: group, at: reply.index).map { " of \($0)" } ?? ""
+        let term = process.term(of: group, at: reply.index).map { " of \($0)" } ?? ""
         let found = disks[process.shard.store]?.term(of: group, at: reply.index).map { "one of \($0)" } ?? "none"
         fail(
             "durable ⊇ acknowledged",
@@ -125,8 +125,7 @@ extension Checker {
 
     /// Checks that entries acknowledged in this term are not truncated. Rolled-back disks are exempt.
     func checkTruncation(_ process: SimulatedProcess, _ group: GroupID, _ index: LogIndex) {
-        guard let state = process.shard(of: group).replicaState(of: group), state.mayVote,
-            !forgetful.contains(process.shard.store)
+        guard let state = process.state(of: group), state.mayVote, !forgetful.contains(process.shard.store)
         else { return }
         let name = Acknowledger(group: group, term: state.term, instance: instance(of: group, in: process))
         if let acknowledged = acknowledgements[name], acknowledged >= index {

@@ -3,7 +3,7 @@ import Raft
 import Replication
 import Topology
 
-extension Checker {
+extension RaftChecker {
     func observe(_ event: ShardEvent, _ process: SimulatedProcess) {
         switch event {
         case .becameLeader(let group, let term, _): becameLeader(process, group, term)
@@ -19,7 +19,7 @@ extension Checker {
         case .entryDamaged(let group, let index, _):
             simulation.trace.log("\(process.node) found \(index) of \(group) damaged")
             simulation.coverage.add(.damagedEntry)
-            if leaderTerms[group]?.process === process { simulation.coverage.add(.damagedLeader) }
+            if elections.leaderTerms[group]?.process === process { simulation.coverage.add(.damagedLeader) }
             if !simulation.isSuspect(process.node) {
                 fail("log store", "\(process.node): damaged \(index) of \(group)")
             }
@@ -41,8 +41,8 @@ extension Checker {
             simulation.coverage.add(.awaitedSurvivors)
             simulation.trace.log("\(process.node) waits for \(nodes)")
         case .membersChanged(let group, let index):
-            leaderTerms[group]?.movedAt = simulation.now
-            let members = process.shard(of: group).inspector.configurations(of: group).last?.descriptor.members ?? []
+            elections.leaderTerms[group]?.movedAt = now
+            let members = process.configurations(of: group).last?.descriptor.members ?? []
             let names = members.map { "\($0.node)/\($0.store) \($0.role)" }.joined(separator: ", ")
             simulation.trace.log("\(process.node) has new members of \(group) from \(index) on: \(names)")
         case .rejoined(let queues, let time):
@@ -59,15 +59,15 @@ extension Checker {
         case .snapshotInstalled(let group, let index, _):
             simulation.streams?.checker.snapshotDurable(group, at: index, of: process, isInstalled: true)
             simulation.totals.snapshotsInstalled += 1
-            if process.shard(of: group).inspector.configurations(of: group).first?.index ?? .zero > .zero {
+            if process.configurations(of: group).first?.index ?? .zero > .zero {
                 simulation.coverage.add(.installedConfiguration)
             }
         case .recordDamaged(let record): simulation.trace.log("\(process.node) writes \(record) again")
         case .historiesDiverged(let node):
-            guard simulation.plan.disks.unwitnessedCopies == nil || simulation.strays.putBack.isEmpty else { break }
+            guard plan.disks.unwitnessedCopies == nil || directories.putBack.isEmpty else { break }
             fail("older copies", "\(process.node) and \(node) diverge, although no witness was absent")
         case .orphanRemoved(let group, _): simulation.trace.log("\(process.node) removes the orphan \(group)")
-        case .copyVerified: simulation.cluster.operatorChecks.verifiedAt[process.node] = simulation.now
+        case .copyVerified: cluster.operatorChecks.verifiedAt[process.node] = now
         case .epochEntered, .leftOutOfEpoch, .segmentWanted, .healing, .historyAbandoned: break
         case .steppedDown, .replicaCreated, .replicaRemoved, .featureLevelRaised, .staleIncarnation: break
         }

@@ -6,156 +6,126 @@ import QueueHost
 import Replication
 import Topology
 
-struct StrayDisks {
+/// Unmounts, swaps and rolls back data directories. It affects only the damaged node, so that the others stay intact.
+final class DirectoryFaults: SimulationComponent {
     /// An older copy of a node's disk, with an upper bound on its log position.
     struct OldCopy {
         var volume: Volume
         var mark: StoreMark
     }
 
+    unowned let simulation: Simulation
     /// The unmounted disk of each node that has two.
-    var away: [NodeID: Volume] = [:]
+    private(set) var away: [NodeID: Volume] = [:]
     var copies: [NodeID: OldCopy] = [:]
     /// The nodes that run on a rolled-back disk and have not been refused or admitted since.
     var outdated: Set<NodeID> = []
     /// The data directories that were ever rolled back.
     var putBack: Set<StoreID> = []
     /// The node whose unmounted disk must return, because another node's disk was lost meanwhile.
-    var owed: NodeID?
+    private var owed: NodeID?
     /// The only node that saw a restored directory's later writes, after the other nodes have continued without it.
     var stranded: NodeID?
-    /// The highest incarnation that each node has used.
-    var newest: [NodeID: Incarnation] = [:]
+
+    init(_ simulation: Simulation) { self.simulation = simulation }
 
     /// Whether no rollback is unresolved, and no unmounted disk must return.
     var isSettled: Bool { outdated.isEmpty && owed == nil && stranded == nil }
     var volumes: [Volume] { away.keys.sorted().compactMap { away[$0] } }
 
-    mutating func forget(_ node: NodeID) {
+    func forget(_ node: NodeID) {
         away[node] = nil
         copies[node] = nil
     }
-}
 
-// Unmounts, swaps and rolls back data directories. It affects only the damaged node, so that the others stay intact.
-extension Simulation {
-    func beginStoreFaults() {
-        chain(plan.disks.away) { [unowned self] in
-            if strays.away[damagedNode] == nil { takeDiskAway() } else { exchangeDisks(of: damagedNode) }
+    func begin() {
+        faults.chain(plan.disks.away) { [unowned self] in
+            if away[faults.damagedNode] == nil { takeDiskAway() } else { exchangeDisks(of: faults.damagedNode) }
         }
-        chain(plan.disks.copies) { [unowned self] in
-            if strays.copies[damagedNode] == nil { copyDisk(of: damagedNode) } else { putBack() }
+        faults.chain(plan.disks.copies) { [unowned self] in
+            if copies[faults.damagedNode] == nil { copyDisk(of: faults.damagedNode) } else { rollBack() }
         }
-        chain(plan.disks.unwitnessedCopies) { [unowned self] in restoreWithoutWitness() }
-        chain(plan.wrongNodeID) { [unowned self] in startUnderAnotherNumber(anyNode) }
-    }
-
-    private var knowsStores: Bool { checker.topology.isEnabled(.returningStores) }
-
-
-    /// Returns the lowest incarnation for a node's next process, as `OpenedStore` chooses it.
-    func firstIncarnation(of node: NodeID) -> Incarnation {
-        let volume = volume(of: node)
-        guard plant != .incarnationReused || volume.store == nil else { return volume.leastIncarnation }
-        let least = max(seconds(of: node), volume.leastIncarnation)
-        let next = max(least, Incarnation(volume.incarnation.rawValue + 1))
-        // The incarnation is in use if disks were swapped within a clock unit, with a clock correction in between.
-        let isTaken = next == strays.newest[node] && next != volume.incarnation
-        return isTaken ? Incarnation(next.rawValue + 1) : least
-    }
-
-    /// Converts a node's clock to an incarnation, counted from `WallClocks.epoch`. Simulated nodes restart fifty times
-    /// as often as real ones, so the unit is 20 ms instead of a second.
-    func seconds(of node: NodeID) -> Incarnation {
-        Incarnation(UInt32(clamping: 1 + (clocks.wall(of: node).milliseconds - WallClocks.epoch) / 20))
-    }
-
-    /// Whether the node has started on another disk within the same clock unit. No real disk swap is that fast.
-    func isTooSoon(_ node: NodeID) -> Bool {
-        let newest = strays.newest[node]
-        return newest == seconds(of: node) && newest != volume(of: node).incarnation
-    }
-
-    func opened(_ node: NodeID, _ recovered: RecoveredStore) {
-        setVolume(of: node) {
-            $0.store = recovered.storeID
-            $0.incarnation = recovered.incarnation
-            $0.leastIncarnation = Incarnation(1)
+        faults.chain(plan.disks.unwitnessedCopies) { [unowned self] in
+            UnwitnessedRollback(simulation: simulation).begin()
         }
-        strays.newest[node] = max(strays.newest[node] ?? Incarnation(0), recovered.incarnation)
+        faults.chain(plan.wrongNodeID) { [unowned self] in startUnderAnotherNumber(anyNode) }
     }
+
+    private var knowsStores: Bool { topology.isEnabled(.returningStores) }
 
     /// Sets a node's clock back for a while, like that of a replacement machine.
     func slowClock(of node: NodeID) {
-        clocks.skew(node, to: random.next(below: WallClocks.slowness))
+        simulation.clocks.skew(node, to: random.next(below: WallClocks.slowness))
         scheduler.after(some(.milliseconds(200), .seconds(20))) { [unowned self] in
-            clocks.skew(node, to: WallClocks.slowness + random.next(below: 5_000))
+            simulation.clocks.skew(node, to: WallClocks.slowness + random.next(below: 5_000))
         }
     }
 
     func replaceDisk(of node: NodeID) {
-        crash(node, isMachine: true)
-        trace.note(node, "loses its disk", 0, 0)
-        let old = exchange(Volume(), on: node)
-        count(old.disk)
-        strays.forget(node)
-        if let store = old.store { checker.lost(store) }
+        simulation.crash(node, isMachine: true)
+        simulation.trace.note(node, "loses its disk", 0, 0)
+        let old = simulation.exchange(Volume(), on: node)
+        simulation.count(old.disk)
+        forget(node)
+        if let store = old.store { simulation.raftChecker.lost(store) }
         forgetOutdated()
         if plan.clocks.mayBeSlow && random.oneIn(2) { slowClock(of: node) }
-        coverage.add(.diskLoss)
+        simulation.coverage.add(.diskLoss)
     }
 
     // MARK: Unmounted disks
 
     /// Unmounts the damaged node's disk, and starts the node on an empty one. Another node may pause meanwhile.
     private func takeDiskAway() {
-        let node = damagedNode
-        guard knowsStores, lostNode == nil, strays.isSettled, volume(of: node).store != nil, canSpare([node]) else {
+        let node = faults.damagedNode
+        guard knowsStores, simulation.lostNode == nil, isSettled, simulation.volume(of: node).store != nil,
+            health.canSpare([node])
+        else {
             return
         }
         if random.oneIn(2) { process(anyNode)?.pause(for: some(.milliseconds(100), .seconds(2))) }
-        crash(node, isMachine: true)
-        trace.note(node, "disk away", 0, 0)
-        strays.away[node] = exchange(Volume(), on: node)
+        simulation.crash(node, isMachine: true)
+        simulation.trace.note(node, "disk away", 0, 0)
+        away[node] = simulation.exchange(Volume(), on: node)
         if plan.clocks.mayBeSlow && random.oneIn(2) { slowClock(of: node) }
-        coverage.add(.diskAway)
-        start(node)
+        simulation.coverage.add(.diskAway)
+        simulation.start(node)
     }
 
     /// Swaps a node's mounted disk with its unmounted one.
     private func exchangeDisks(of node: NodeID) {
-        guard let other = strays.away.removeValue(forKey: node) else { return }
-        crash(node, isMachine: true)
-        trace.note(node, "disk back", 0, 0)
-        strays.away[node] = exchange(other, on: node)
-        coverage.add(.diskReturn)
-        start(node)
+        guard let other = away.removeValue(forKey: node) else { return }
+        simulation.crash(node, isMachine: true)
+        simulation.trace.note(node, "disk back", 0, 0)
+        away[node] = simulation.exchange(other, on: node)
+        simulation.coverage.add(.diskReturn)
+        simulation.start(node)
     }
 
     /// Called when the metadata leader has replaced a node's data directory. If the old one is only unmounted, another
     /// node's disk may now be destroyed, so that the unmounted disk is needed for a majority and must return.
     func storeReplaced(of node: NodeID) {
-        guard plan.disks.losesAnother, hasFaults, now + .seconds(6) < end, strays.isSettled,
-            let away = strays.away[node], !away.isSuspect
+        guard plan.disks.losesAnother, hasFaults, now + .seconds(6) < simulation.end, isSettled,
+            let old = away[node], !old.isSuspect
         else { return }
         scheduler.after(.zero) { [unowned self] in
-            guard let store = away.store, let other = pick(nodes.filter { isDispensable($0, node, on: store) }) else {
+            guard let store = old.store, let other = pick(nodes.filter { isDispensable($0, node, on: store) }) else {
                 return
             }
-            crash(other, isMachine: false)
-            keptDown.insert(other)
+            simulation.crash(other, isMachine: false)
+            simulation.keptDown.insert(other)
             // Until all nodes have noticed the crash, a leader may still remove the unmounted member.
-            wait(for: .seconds(1)) { [unowned self] in
+            simulation.wait(for: .seconds(1)) { [unowned self] in
                 !processes.contains { $0.shard.isUp(other) }
             } then: { [unowned self] isNoticed in
-                keptDown.remove(other)
+                simulation.keptDown.remove(other)
                 guard isNoticed, isDispensable(other, node, on: store) else { return }
                 replaceDisk(of: other)
-                damagedNode = other
-                strays.owed = node
+                faults.damagedNode = other
+                owed = node
                 // Every vote is needed now, and a crash during a snapshot transfer would suspend one.
-                faultsPausedUntil = now + .seconds(4)
-                coverage.add(.secondLoss)
+                faults.pausedUntil = now + .seconds(4)
+                simulation.coverage.add(.secondLoss)
                 scheduler.after(some(.milliseconds(10), .seconds(2))) { [unowned self] in returnOwedDisk() }
             }
         }
@@ -163,17 +133,17 @@ extension Simulation {
 
     /// Whether the disk of `lost` may be destroyed while the directory `store` of `node` is unmounted.
     private func isDispensable(_ lost: NodeID, _ node: NodeID, on store: StoreID) -> Bool {
-        hasFaults && strays.isSettled && lost != node && strays.away[node]?.store == store
+        hasFaults && isSettled && lost != node && away[node]?.store == store
             && isMajorityLeft(without: lost, node, on: store)
     }
 
     /// Whether every group has a majority without the disk of `lost`, once `node` has mounted `store` again.
     private func isMajorityLeft(without lost: NodeID, _ node: NodeID, on store: StoreID) -> Bool {
         let left = processes.filter { $0.node != lost }
-        return expectedGroups.allSatisfy { group in
+        return cluster.expectedGroups.allSatisfy { group in
             // The newest configuration may be truncated, so the previous one counts too. The lost node may also have
             // sent a membership change already.
-            processes.flatMap { $0.shard(of: group).inspector.configurations(of: group).suffix(2) }.allSatisfy {
+            processes.flatMap { $0.configurations(of: group).suffix(2) }.allSatisfy {
                 configuration in
                 let voters = configuration.descriptor.members.filter { $0.role == .voter }
                 guard voters.allSatisfy({ $0.node != node || $0.store == store }) else { return false }
@@ -191,28 +161,27 @@ extension Simulation {
     }
 
     func returnOwedDisk() {
-        guard let node = strays.owed else { return }
-        strays.owed = nil
+        guard let node = owed else { return }
+        owed = nil
         exchangeDisks(of: node)
     }
 
     /// Mounts whichever of a node's two disks a leaderless group needs. Different groups may need different ones.
     func mountMissedDisks() {
         for _ in 1...4 {
-            advance(to: now + .seconds(4))
-            guard failure == nil, let node = strays.away.keys.sorted().first(where: isDiskMissed) else { return }
+            simulation.advance(to: now + .seconds(4))
+            guard simulation.failure == nil, let node = away.keys.sorted().first(where: isDiskMissed) else { return }
             exchangeDisks(of: node)
         }
     }
 
     /// Whether a leaderless group has the node's unmounted disk as a member.
     private func isDiskMissed(of node: NodeID) -> Bool {
-        guard let store = strays.away[node]?.store else { return false }
-        return expectedGroups.contains { group in
-            !processes.contains { $0.shard(of: group).replicaState(of: group)?.isServing ?? false }
+        guard let store = away[node]?.store else { return false }
+        return cluster.expectedGroups.contains { group in
+            cluster.leader(of: group) == nil
                 && processes.contains { process in
-                    process.shard(of: group).inspector.configurations(of: group).last?.descriptor.member(node)?.store
-                        == store
+                    process.configurations(of: group).last?.descriptor.member(node)?.store == store
                 }
         }
     }
@@ -220,11 +189,11 @@ extension Simulation {
     /// Restarts a node on its replacement directory after peers refused the old one permanently, as an operator would.
     func giveUp(_ process: SimulatedProcess) {
         let node = process.node
-        checker.checkRetirement(of: process.shard.store, at: node)
-        crash(node, isMachine: false)
-        trace.note(node, "given up", 0, 0)
-        coverage.add(.retiredStore)
-        count(exchange(strays.away.removeValue(forKey: node) ?? Volume(), on: node).disk)
+        simulation.raftChecker.checkRetirement(of: process.shard.store, at: node)
+        simulation.crash(node, isMachine: false)
+        simulation.trace.note(node, "given up", 0, 0)
+        simulation.coverage.add(.retiredStore)
+        simulation.count(simulation.exchange(away.removeValue(forKey: node) ?? Volume(), on: node).disk)
         restart(node)
     }
 
@@ -239,50 +208,51 @@ extension Simulation {
         guard knowsStores, !process.disk.isOff else { return }
         // One more log frame may be in flight, and end up in the copy.
         let mark = StoreMark(incarnation: process.shard.incarnation, frame: process.lastFrame + 1)
-        strays.copies[node] = StrayDisks.OldCopy(volume: volume(of: node).snapshot(&random), mark: mark)
+        copies[node] = OldCopy(volume: simulation.volume(of: node).snapshot(&random), mark: mark)
     }
 
     /// Rolls a disk back to its older copy, and on five nodes sometimes a second one. The other nodes must be a
     /// majority with all entries, and must know of later writes to those disks.
-    private func putBack() {
-        var few = [damagedNode]
-        if size > 3 && random.oneIn(2), let other = pick(strays.copies.keys.sorted().filter { $0 != damagedNode }) {
+    private func rollBack() {
+        var few = [faults.damagedNode]
+        if simulation.size > 3 && random.oneIn(2),
+            let other = pick(copies.keys.sorted().filter { $0 != faults.damagedNode })
+        {
             few.append(other)
-        } else if size > 3, let other = pick(nodes.filter { $0 != damagedNode }) {
+        } else if simulation.size > 3, let other = pick(nodes.filter { $0 != faults.damagedNode }) {
             copyDisk(of: other)
         }
-        guard lostNode == nil, strays.isSettled, strays.away.isEmpty, voteless == nil, canSpare(few),
+        guard simulation.lostNode == nil, isSettled, away.isEmpty, health.voteless == nil, health.canSpare(few),
             few.allSatisfy({ isNoticed($0, among: few) })
         else { return }
         for node in few {
-            guard let copy = strays.copies.removeValue(forKey: node) else { continue }
-            crash(node, isMachine: true)
-            trace.note(node, "put back", copy.mark.frame, 0)
-            checker.wentBack(copy.volume.store)
-            if let store = copy.volume.store { strays.putBack.insert(store) }
-            count(exchange(copy.volume, on: node).disk)
-            coverage.add(.olderCopy)
+            guard let copy = copies.removeValue(forKey: node) else { continue }
+            simulation.crash(node, isMachine: true)
+            simulation.trace.note(node, "put back", copy.mark.frame, 0)
+            simulation.raftChecker.wentBack(copy.volume.store)
+            if let store = copy.volume.store { putBack.insert(store) }
+            simulation.count(simulation.exchange(copy.volume, on: node).disk)
+            simulation.coverage.add(.olderCopy)
         }
-        strays.outdated = Set(few)
-        for node in few { start(node) }
+        outdated = Set(few)
+        for node in few { simulation.start(node) }
     }
 
     /// Whether all other nodes would refuse the node if it started on its older copy.
     private func isNoticed(_ node: NodeID, among few: [NodeID]) -> Bool {
-        guard let copy = strays.copies[node], let store = copy.volume.store, store == volume(of: node).store else {
-            strays.copies[node] = nil
+        guard let copy = copies[node], let store = copy.volume.store, store == simulation.volume(of: node).store else {
+            copies[node] = nil
             return false
         }
         // While the node's clock is behind its last incarnation, the next start would reuse an incarnation.
-        let next = seconds(of: node)
-        guard next > strays.newest[node] ?? Incarnation(0) else { return false }
+        guard let next = simulation.incarnations.unused(for: node) else { return false }
         let identity = PeerIdentity(node: node, store: store, incarnation: next)
         return nodes.allSatisfy { other in
             guard !few.contains(other) else { return true }
             process(other)?.driver.peers.noteFrames(of: identity)
             // The peer may restart before it meets the node, so its stored evidence must suffice too.
             var memory = StoreHighWaterMarks()
-            memory.restore(KnownStores.read(from: disk(of: other).durableCopy()))
+            memory.restore(KnownStores.read(from: simulation.disk(of: other).durableCopy()))
             return memory.hasRolledBack(identity, found: copy.mark)
                 && process(other)?.shard.rollbacks.wouldNotice(identity, finding: copy.mark) ?? false
         }
@@ -290,44 +260,44 @@ extension Simulation {
 
     /// Replaces the rolled-back disks that no peer has refused yet. The evidence may be lost with a peer's disk.
     private func forgetOutdated() {
-        while let outdated = strays.outdated.min() {
-            replaceDisk(of: outdated)
-            restart(outdated)
+        while let node = outdated.min() {
+            replaceDisk(of: node)
+            restart(node)
         }
     }
 
     /// Restarts a node on an empty data directory after peers refused its rolled-back one, as `NextStart` does.
     func setAside(_ process: SimulatedProcess) {
         let node = process.node
-        if strays.stranded == node {
-            strays.stranded = nil
-            coverage.add(.strandedWitness)
-        } else if !strays.putBack.contains(process.shard.store) && !isSuspect(node) {
+        if stranded == node {
+            stranded = nil
+            simulation.coverage.add(.strandedWitness)
+        } else if !putBack.contains(process.shard.store) && !simulation.isSuspect(node) {
             return fail("older copies", "\(node) has to set aside a directory that was never rolled back")
         }
-        crash(node, isMachine: false)
-        trace.note(node, "sets aside", 0, 0)
+        simulation.crash(node, isMachine: false)
+        simulation.trace.note(node, "sets aside", 0, 0)
         var next = Volume()
         next.leastIncarnation = Incarnation(process.shard.incarnation.rawValue + 1)
-        count(exchange(next, on: node).disk)
-        strays.forget(node)
-        checker.lost(process.shard.store)
-        coverage.add(.setAside)
+        simulation.count(simulation.exchange(next, on: node).disk)
+        forget(node)
+        simulation.raftChecker.lost(process.shard.store)
+        simulation.coverage.add(.setAside)
         restart(node)
     }
 
     /// Restarts a node with an incarnation above the one that its peers know.
     func startAgain(_ process: SimulatedProcess, after known: Incarnation) {
         let node = process.node
-        crash(node, isMachine: false)
+        simulation.crash(node, isMachine: false)
         let next = known.overtaken(using: &random)
-        setVolume(of: node) { $0.leastIncarnation = next }
-        coverage.add(.staleIncarnation)
+        simulation.setVolume(of: node) { $0.leastIncarnation = next }
+        simulation.coverage.add(.staleIncarnation)
         restart(node)
     }
 
     private func restart(_ node: NodeID) {
-        scheduler.after(some(.milliseconds(1), .milliseconds(50))) { [unowned self] in start(node) }
+        scheduler.after(some(.milliseconds(1), .milliseconds(50))) { [unowned self] in simulation.start(node) }
     }
 
     // MARK: Wrong node IDs
@@ -335,25 +305,23 @@ extension Simulation {
     /// Starts a process on its own disk under another node's ID, as if the configuration listed the nodes in another
     /// order. A server must refuse that before it sends anything.
     private func startUnderAnotherNumber(_ node: NodeID) {
-        guard let other = pick(nodes.filter { $0 != node }), let store = volume(of: node).store, knowsStores,
-            checker.hasCounted(store),
+        guard let other = pick(nodes.filter { $0 != node }), let store = simulation.volume(of: node).store, knowsStores,
+            simulation.raftChecker.hasCounted(store),
             // A damaged disk may have lost its node ID, and then waits to learn it from its peers.
-            !isSuspect(node)
+            !simulation.isSuspect(node)
         else { return }
-        crash(node, isMachine: false)
-        guard let (log, recovered, _) = open(node) else { return }
+        simulation.crash(node, isMachine: false)
+        guard let (log, recovered, _) = simulation.open(node) else { return }
         let shard = Shard(
             node: other, peers: nodes.filter { $0 != other }, recovered: recovered, configuration: plan.shard,
             services: [QueueService.self, MQTTStoreService.self],
             seed: random.next(), now: now)
         // A rolled-back copy may predate the cluster's admission of the disk, and then has no owner.
-        if shard.stores.nodeOfLocalStore != node
-            && (shard.stores.nodeOfLocalStore != nil || !strays.putBack.contains(store))
-        {
+        if shard.stores.nodeOfLocalStore != node && (shard.stores.nodeOfLocalStore != nil || !putBack.contains(store)) {
             let owner = shard.stores.nodeOfLocalStore.map { "\($0)'s" } ?? "nobody's"
             fail("store owner", "\(node) may start as \(other): its disk is recorded as belonging to \(owner)")
         }
         log.close()
-        coverage.add(.otherNumber)
+        simulation.coverage.add(.otherNumber)
     }
 }

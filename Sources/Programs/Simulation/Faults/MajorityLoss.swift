@@ -3,35 +3,36 @@ import Primitives
 import Replication
 import Topology
 
-// Destroys a majority of the disks, and recovers the rest as an operator would with `warren recover`.
-extension Simulation {
+/// Destroys a majority of the disks, and recovers the rest as an operator would with `warren recover`.
+struct MajorityLoss: SimulationComponent {
+    unowned let simulation: Simulation
+
     /// Destroys all disks but one or two. If two survive, their configurations differ, because one of them misses a
     /// membership change that concerns the other.
-    func loseMajority() {
-        guard checker.topology.isEnabled(.returningStores), now + .seconds(15) < end, voteless == nil, canSpare([])
+    func begin() {
+        guard topology.isEnabled(.returningStores), now + .seconds(15) < simulation.end, health.voteless == nil,
+            health.canSpare([])
         else { return }
         // No other fault may interfere.
-        faultsPausedUntil = now + .seconds(3)
+        faults.pausedUntil = now + .seconds(3)
         let first = anyNode
-        guard size > 3, let second = pick(nodes.filter { $0 != first }),
+        guard simulation.size > 3, let second = pick(nodes.filter { $0 != first }),
             let process = pick(processes.filter { $0.node != first && $0.node != second && !ledByAll($0).isEmpty }),
             let group = pick(ledByAll(process))
         else {
-            if let process = process(first) { moveQueue(by: process) }
-            return scheduler.after(some(.milliseconds(1), .milliseconds(500))) { [unowned self] in
-                loseAll(except: [first])
-            }
+            if let process = process(first) { faults.membership.moveQueue(by: process) }
+            return scheduler.after(some(.milliseconds(1), .milliseconds(500))) { loseAll(except: [first]) }
         }
-        process.loop(after: .zero) { [unowned self] in removeMember(first, from: group, at: process) }
-        wait(for: .seconds(1), step: .microseconds(100)) { [unowned self] in
+        process.loop(after: .zero) { faults.membership.removeMember(first, from: group, at: process) }
+        simulation.wait(for: .seconds(1), step: .microseconds(100)) {
             !votes(first, in: group, as: second)
-        } then: { [unowned self] _ in
+        } then: { _ in
             let others = nodes.filter { $0 != second }
             for other in others { network.cut(other, second) }
-            wait(for: .seconds(1)) { [unowned self] in
+            simulation.wait(for: .seconds(1)) {
                 votes(first, in: group, as: process.node) && votes(first, in: group, as: first)
-            } then: { [unowned self] _ in
-                scheduler.after(some(.microseconds(100), .milliseconds(200))) { [unowned self] in
+            } then: { _ in
+                scheduler.after(some(.microseconds(100), .milliseconds(200))) {
                     loseAll(except: [first, second])
                     if hasFaults { for other in others { network.heal(other, second) } }
                 }
@@ -40,64 +41,63 @@ extension Simulation {
     }
 
     private func ledByAll(_ process: SimulatedProcess) -> [GroupID] {
-        ledGroups(of: process).filter { members(of: $0).count == size }
+        faults.membership.ledGroups(of: process).filter { cluster.members(of: $0).count == simulation.size }
     }
 
     private func votes(_ member: NodeID, in group: GroupID, as other: NodeID) -> Bool {
-        process(other)?.shard(of: group).inspector.configurations(of: group).last?.descriptor.member(member)?.role
-            == .voter
+        process(other)?.configurations(of: group).last?.descriptor.member(member)?.role == .voter
     }
 
     func loseAll(except survivors: [NodeID]) {
         guard hasFaults else { return }
-        faultsPausedUntil = now
-        for node in nodes { crash(node, isMachine: true) }
+        faults.pausedUntil = now
+        for node in nodes { simulation.crash(node, isMachine: true) }
         let lost = Set(nodes).subtracting(survivors)
         var stores: [(node: NodeID, contents: StoreContents)] = []
         for node in survivors.sorted() {
-            disk(of: node).recover()
-            guard let contents = try? StoreInspection(disk: disk(of: node)).contents() else { return }
+            simulation.disk(of: node).recover()
+            guard let contents = try? StoreInspection(disk: simulation.disk(of: node)).contents() else { return }
             stores.append((node, contents))
         }
         let surviving = SurvivingReplicas(stores, lost: lost)
         // If the survivors cannot recover the metadata, the loss is cancelled.
         guard surviving.canGoOn(.topology) else { return }
-        trace.note(survivors[0], "majority lost", UInt64(lost.count), 0)
-        coverage.add(.majorityLoss)
-        let gone = lost.sorted().compactMap { volume(of: $0).store }
+        simulation.trace.note(survivors[0], "majority lost", UInt64(lost.count), 0)
+        simulation.coverage.add(.majorityLoss)
+        let gone = lost.sorted().compactMap { simulation.volume(of: $0).store }
         for node in lost.sorted() {
-            replaceDisk(of: node)
-            keptDown.insert(node)
-            scheduler.after(some(.milliseconds(10), .seconds(5))) { [unowned self] in keptDown.remove(node) }
+            directories.replaceDisk(of: node)
+            simulation.keptDown.insert(node)
+            scheduler.after(some(.milliseconds(10), .seconds(5))) { simulation.keptDown.remove(node) }
         }
-        let order = RecoveryOrder.lost(lost, foundsEpoch: checker.topology.isEnabled(.epochs))
+        let order = RecoveryOrder.lost(lost, foundsEpoch: topology.isEnabled(.epochs))
         for node in survivors.sorted() { recover(node, by: order) }
-        checker.lostMajority(gone, surviving)
-        rounds.restart()
-        abandoned.formUnion(
-            checker.topology.groups.filter { !$0.isTransient && !isLeft($0, of: surviving) }.map(\.group))
-        checker.forgetMessages(lostWith: surviving)
+        simulation.raftChecker.lostMajority(gone, surviving)
+        simulation.rounds.restart()
+        queueChecker.abandoned.formUnion(
+            topology.groups.filter { !$0.isTransient && !isLeft($0, of: surviving) }.map(\.group))
+        queueChecker.forgetMessages(lostWith: surviving)
         deleteOrphans()
-        abandonQueues(declaredAfter: checker.topology.groups.map(\.id).max() ?? 0, until: now + .seconds(20))
+        abandonQueues(declaredAfter: topology.groups.map(\.id).max() ?? 0, until: now + .seconds(20))
     }
 
     /// Abandons the queues that only the recovery has declared, if half of their replicas are on lost disks.
     private func abandonQueues(declaredAfter last: UInt64, until end: Instant) {
-        let topology = checker.topology
-        for queue in topology.groups where queue.id > last && !queue.isTransient && !abandoned.contains(queue.group) {
+        for queue in topology.groups
+        where queue.id > last && !queue.isTransient && !queueChecker.abandoned.contains(queue.group) {
             let lost = queue.holders.count { topology.stores(of: $0).dropFirst().contains { $0.since >= queue.id } }
-            if 2 * lost >= queue.holders.count, leader(of: queue.group) == nil { abandon(queue.group) }
+            if 2 * lost >= queue.holders.count, cluster.leader(of: queue.group) == nil { abandon(queue.group) }
         }
         guard now < end else { return }
-        scheduler.after(.milliseconds(500)) { [unowned self] in abandonQueues(declaredAfter: last, until: end) }
+        scheduler.after(.milliseconds(500)) { abandonQueues(declaredAfter: last, until: end) }
     }
 
     /// Runs `warren recover` on the disk of a stopped node.
     func recover(_ node: NodeID, by order: RecoveryOrder) {
         var entropy = SeededRandom(seed: random.next())
-        setVolume(of: node) { ($0.isCopy, $0.isTrusted) = (false, true) }
+        simulation.setVolume(of: node) { ($0.isCopy, $0.isTrusted) = (false, true) }
         do throws(LogStoreFailure) {
-            try NodeLog.amend(disk: disk(of: node), randomness: &entropy, order.records)
+            try NodeLog.amend(disk: simulation.disk(of: node), randomness: &entropy, order.records)
         } catch {
             fail("recovery", "cannot recover \(node): \(error)")
         }
@@ -115,19 +115,19 @@ extension Simulation {
     }
 
     func abandon(_ group: GroupID) {
-        abandoned.insert(group)
+        queueChecker.abandoned.insert(group)
         deleteOrphans()
     }
 
     /// Deletes the queues that can never have a leader again, as an operator would. Their clients redeclare them.
     private func deleteOrphans() {
-        let left = abandoned.sorted().compactMap { checker.topology.queue(group: $0) }
-        guard !left.isEmpty, failure == nil else { return }
-        if let process = leader(of: .topology).flatMap({ process($0) }) {
+        let left = queueChecker.abandoned.sorted().compactMap { topology.queue(group: $0) }
+        guard !left.isEmpty, simulation.failure == nil else { return }
+        if let process = cluster.leader(of: .topology).flatMap({ process($0) }) {
             for queue in left {
                 _ = process.propose(.deleteQueue(vhost: queue.vhost, name: queue.name, expected: queue.id))
             }
         }
-        scheduler.after(.milliseconds(500)) { [unowned self] in deleteOrphans() }
+        scheduler.after(.milliseconds(500)) { deleteOrphans() }
     }
 }

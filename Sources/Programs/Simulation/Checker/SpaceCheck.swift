@@ -4,10 +4,13 @@ import QueueHost
 import Replication
 import StreamLog
 
-extension Simulation {
+/// Checks in the final phase that the nodes reclaim their disk space.
+struct SpaceCheck: SimulationComponent {
+    unowned let simulation: Simulation
+
     /// Describes a disk that holds more than it needs. Damaged disks are exempt, because unreadable data stays.
     var overfull: String? {
-        for process in processes where !isSuspect(process.node) {
+        for process in processes where !simulation.isSuspect(process.node) {
             if let excess = excess(of: process) { return "\(process.node): \(excess)" }
         }
         return nil
@@ -15,13 +18,13 @@ extension Simulation {
 
     /// Raises the disk alarm on all nodes, which must then release nearly all obsolete entries.
     func checkDiskAlarm() {
-        var waiting = processes.filter { !isSuspect($0.node) }
+        var waiting = processes.filter { !simulation.isSuspect($0.node) }
         let limit = plan.shard.obsoleteLogLimit / 64
-        reach("a disk alarm frees what can be freed", within: .seconds(10)) {
+        simulation.reach("a disk alarm frees what can be freed", within: .seconds(10)) {
             // The end of an earlier fault may clear the alarm.
             for process in waiting { process.broker.resources.isDiskLow = true }
             // Credit changes keep adding entries, so each node has to meet the limit only once, at any time.
-            let excess = { [self] in obsoleteExcess(of: $0, limit: limit) ?? linkedExcess(of: $0) }
+            let excess = { obsoleteExcess(of: $0, limit: limit) ?? linkedExcess(of: $0) }
             waiting.removeAll { excess($0) == nil }
             return waiting.first.map { "\($0.node): \(excess($0) ?? "")" }
         }
@@ -67,20 +70,12 @@ extension Simulation {
         let needed = process.replicaGroups.reduce(0) { $0 + process.shard(of: $1).inspector.neededBytes(of: $1) }
         if live - needed > groups * group { return "\(live) live bytes in \(groups) groups that need \(needed)" }
         let size = accounts.reduce(0) { $0 + ($1.isSealed ? $1.size : 0) }
-        if size > 3 * segment + 4 * live { return "\(size) bytes of segments for \(live) live ones" }
+        if size > 3 * segment + 4 * live {
+            return "\(size) bytes of segments for \(live) live ones"
+        }
         let files =
             (try? process.disk.list())?.count { StreamFileName($0) == nil && !$0.hasPrefix("known-stores") } ?? 0
         if files > accounts.count + 6 { return "\(files) files for \(accounts.count) segments" }
         return nil
-    }
-
-    /// Describes the replicas of a group, for failure messages.
-    func states(of group: GroupID) -> String {
-        processes.compactMap { process in
-            process.shard(of: group).replicaState(of: group).map { state in
-                "\(process.node) in \(state.term) up to \(state.lastIndex), commit \(state.commit)"
-                    + (state.isVoter ? "" : ", no voter") + (state.mayVote ? "" : ", does not count")
-            }
-        }.joined(separator: "; ")
     }
 }

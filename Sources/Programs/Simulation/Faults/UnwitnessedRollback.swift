@@ -1,0 +1,96 @@
+import LogStore
+import PeerLink
+import Primitives
+import Replication
+import Topology
+
+/// Rolls a data directory back while its witness, the only node that saw the later writes, is down. The other two nodes
+/// continue without those writes. The returning witness must set its data aside, and never merge the diverged logs.
+struct UnwitnessedRollback: SimulationComponent {
+    unowned let simulation: Simulation
+
+    private struct Roles {
+        let witness: NodeID
+        let restored: NodeID
+        /// The node that is down from before the snapshot until the restore.
+        let absent: NodeID
+    }
+
+    func begin() {
+        guard simulation.size == 3, topology.isEnabled(.storeHistories), now + .seconds(25) < simulation.end,
+            directories.isSettled, simulation.keptDown.isEmpty, health.voteless == nil, health.canSpare([])
+        else { return }
+        let order = nodes.shuffled(using: &random)
+        let roles = Roles(witness: order[0], restored: order[1], absent: order[2])
+        faults.pausedUntil = simulation.end
+        simulation.crash(roles.absent, isMachine: true)
+        simulation.keptDown.insert(roles.absent)
+        scheduler.after(some(.milliseconds(10), .seconds(1))) {
+            if let process = process(roles.restored) { directories.copyDisk(of: process) }
+            // Each restart brings elections that the restored directory will have forgotten.
+            restartSome(of: [roles.witness, roles.restored])
+            scheduler.after(.seconds(3)) { restore(roles) }
+        }
+    }
+
+    private func restartSome(of choice: [NodeID]) {
+        for turn in 0..<random.next(below: 4) {
+            scheduler.after(.milliseconds(500) * turn) {
+                if hasFaults, let node = pick(choice) { simulation.crash(node, isMachine: random.oneIn(2)) }
+            }
+        }
+    }
+
+    private func restore(_ roles: Roles) {
+        for node in nodes { simulation.crash(node, isMachine: true) }
+        simulation.keptDown.remove(roles.absent)
+        guard let copy = directories.copies.removeValue(forKey: roles.restored), let store = copy.volume.store,
+            simulation.incarnations.unused(for: roles.restored) != nil,
+            hasEvidence(roles.witness, against: copy, of: store),
+            let absent = contents(of: simulation.disk(of: roles.absent)), let restored = contents(of: copy.volume.disk)
+        else {
+            faults.pausedUntil = now
+            return
+        }
+        simulation.trace.note(roles.restored, "restored without a witness", copy.mark.frame, 0)
+        simulation.count(simulation.exchange(copy.volume, on: roles.restored).disk)
+        directories.putBack.insert(store)
+        directories.stranded = roles.witness
+        simulation.keptDown.insert(roles.witness)
+        let stores = [(node: roles.restored, contents: restored), (node: roles.absent, contents: absent)]
+        simulation.raftChecker.restored([store], SurvivingReplicas(stores, lost: [roles.witness], hasOlderCopy: true))
+        simulation.rounds.restart()
+        let committed = simulation.raftChecker.committed[.topology]?.count ?? 0
+        simulation.wait(for: .seconds(15)) {
+            health.leaderlessGroup == nil && simulation.raftChecker.committed[.topology]?.count ?? 0 > committed
+                && process(roles.restored)?.isAnnounced == true
+        } then: { isServing in
+            guard isServing else { return fail("liveness", "a restored node and another do not serve") }
+            restartSome(of: [roles.restored, roles.absent])
+            scheduler.after(some(.milliseconds(1), .seconds(2))) { bringBack(roles.witness) }
+        }
+    }
+
+    private func bringBack(_ witness: NodeID) {
+        simulation.keptDown.remove(witness)
+        simulation.wait(for: .seconds(60), step: .milliseconds(20)) {
+            directories.stranded == nil && health.voteless == nil && processes.count == simulation.size
+        } then: { _ in
+            faults.pausedUntil = now
+        }
+    }
+
+    /// Whether the witness has recorded later writes to the directory than the copy holds.
+    private func hasEvidence(_ witness: NodeID, against copy: DirectoryFaults.OldCopy, of store: StoreID) -> Bool {
+        // With this bug, nodes do not exchange the lists of their directories' starts, so no evidence is recorded.
+        if plant == .historiesMerged { return true }
+        let metadata = contents(of: simulation.disk(of: witness))?.groups.first { $0.recovered.group == .topology }
+        let stored = metadata?.recovered.configuration.flatMap { try? ReplicaMetadata(decoding: $0) }
+        return stored?.histories?[store].contains { $0.isFollowed && $0.frame > copy.mark.frame } ?? false
+    }
+
+    private func contents(of disk: VirtualDisk) -> StoreContents? {
+        disk.recover()
+        return try? StoreInspection(disk: disk).contents()
+    }
+}
