@@ -52,6 +52,9 @@ package final class Simulation {
 
     package init(_ options: SimulationOptions) {
         self.options = options
+        // An assertion would trap before the checker that has to catch the bug. Unit tests run many simulations at once
+        // in one process, so the assertions are never turned on again.
+        if options.plant != nil && checksInvariants { checksInvariants = false }
         var random = SeededRandom(seed: options.seed &* 0x9E37_79B9 &+ 0x5EED)
         let plan = FaultPlan(options, &random)
         self.plan = plan

@@ -19,6 +19,8 @@ struct Simulator: ParsableCommand {
     private var plant: PlantedBug? { arguments.plant.flatMap { PlantedBug(rawValue: $0.text) } }
 
     func run() throws {
+        checksInvariants = plant == nil
+        TrapReport.install()
         if arguments.listBugs {
             for bug in PlantedBug.allCases { print(bug.rawValue) }
         } else if arguments.listScenarios {
@@ -86,7 +88,7 @@ struct Simulator: ParsableCommand {
     /// Prints the last steps of a seed, then runs it again to check that the outcome is the same.
     private func replay(_ seed: UInt64) throws {
         let lines = LastLines(400)
-        let result = simulate(seed) { lines.add($0) }
+        let result = simulate(seed, keeping: lines)
         lines.print()
         let again = simulate(seed)
         guard again.hash == result.hash, again.failure == result.failure else {
@@ -98,8 +100,14 @@ struct Simulator: ParsableCommand {
         throw ExitCode.failure
     }
 
-    private func simulate(_ seed: UInt64, listener: (@Sendable (String) -> Void)? = nil) -> SimulationResult {
-        let printed: @Sendable (String) -> Void = { print($0) }
+    private func simulate(_ seed: UInt64, keeping lines: LastLines? = nil) -> SimulationResult {
+        let listener: @Sendable (String) -> Void = { [printsAll = arguments.trace] in
+            if printsAll { print($0) } else { lines?.add($0) }
+        }
+        TrapReport.action = {
+            lines?.print()
+            reportFailure(seed, "a runtime check has trapped")
+        }
         return Simulation(
             SimulationOptions(
                 seed: seed, duration: arguments.time.interval, plant: plant, losesRecords: arguments.loseRecords,
@@ -112,7 +120,8 @@ struct Simulator: ParsableCommand {
                 nodes: arguments.nodes?.range,
                 zones: arguments.zones,
                 scenario: arguments.scenario.flatMap { Scenario(rawValue: $0.text) }, idleQueues: arguments.idleQueues,
-                workCost: arguments.workCost.map { .microseconds($0) }, traceLine: arguments.trace ? printed : listener)
+                workCost: arguments.workCost.map { .microseconds($0) },
+                traceLine: arguments.trace || lines != nil ? listener : nil)
         ).run()
     }
 
@@ -135,6 +144,11 @@ struct Simulator: ParsableCommand {
     }
 
     private func fail(_ seed: UInt64, _ reason: String) throws -> Never {
+        reportFailure(seed, reason)
+        throw ExitCode.failure
+    }
+
+    private func reportFailure(_ seed: UInt64, _ reason: String) {
         print("seed \(seed) FAILED: \(reason)")
         var command = "warren simulate --replay --seed \(seed) --for \(arguments.time)"
         if arguments.loseRecords { command += " --lose-records" }
@@ -156,8 +170,8 @@ struct Simulator: ParsableCommand {
         if let scenario = arguments.scenario { command += " --scenario \(scenario.text)" }
         if let count = arguments.idleQueues { command += " --idle-queues \(count)" }
         if let cost = arguments.workCost { command += " --work-cost \(cost)" }
+        if let plant { command += " --plant \(plant.rawValue)" }
         print("replay: \(command)")
-        throw ExitCode.failure
     }
 
     private func seconds(_ time: Instant) -> String { "\(Double(time.nanoseconds / 1_000_000) / 1_000)" }

@@ -99,7 +99,7 @@ enum Arrows {
         "ManagementClient": ["Foundation", "NIOCore", "NIOFoundationCompat", "NIOHTTP1", "NIOPosix"],
         "Simulation": ["Logging"],
         "SimulatorArguments": ["ArgumentParser"],
-        "Simulator": ["ArgumentParser", "Synchronization"],
+        "Simulator": ["ArgumentParser", "Glibc", "Synchronization"],
         "AMQPClient": ["NIOCore", "NIOPosix", "NIOSSL", "Synchronization"],
         "Bench": ["Histogram", "NIOCore", "NIOPosix", "Glibc", "Musl"],
         "FaultProbes": ["NIOCore", "NIOPosix", "Glibc", "Musl"],
