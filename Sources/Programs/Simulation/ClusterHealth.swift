@@ -33,8 +33,8 @@ struct ClusterHealth: SimulationComponent {
 
     /// Describes a member that should be a voter and is not. A replica that lost its vote to damage may stay a learner,
     /// and its configuration is ignored.
-    var voteless: String? {
-        if cluster.hasLearners(.topology), let flaw = cluster.flawOfVoters { return flaw }
+    var missingVoter: String? {
+        if cluster.hasLearners(.topology), let flaw = cluster.voterProblem { return flaw }
         for group in cluster.expectedGroups where !cluster.hasLearners(group) {
             let intended = cluster.members(of: group)
             for process in processes where !intended.contains(process.node) {
@@ -48,13 +48,13 @@ struct ClusterHealth: SimulationComponent {
                 guard let state = process.state(of: group),
                     let members = process.configurations(of: group).last?.descriptor.members
                 else { return "\(group) has no replica on \(process.node)" }
-                guard state.mayVote, group != .topology || !isHeldUp(process) else { continue }
+                guard state.mayVote, group != .topology || !awaitsVotelessReplicas(process) else { continue }
                 guard state.isVoter else {
                     let awaited = topology.returningStores.map { "\($0.store): \($0.queues.sorted())" }
                     return "\(process.node) does not vote in \(group); queues count on \(awaited)"
                 }
-                let isWhole = members.allSatisfy { $0.role == .voter || !isCounted($0.node, in: group) }
-                guard isWhole, members.count == intended.count else {
+                let isComplete = members.allSatisfy { $0.role == .voter || !canVote($0.node, in: group) }
+                guard isComplete, members.count == intended.count else {
                     return "\(process.node) has \(members) in \(group)"
                 }
             }
@@ -62,33 +62,33 @@ struct ClusterHealth: SimulationComponent {
         return nil
     }
 
-    func isCounted(_ node: NodeID, in group: GroupID) -> Bool {
+    func canVote(_ node: NodeID, in group: GroupID) -> Bool {
         guard let process = process(node) else { return true }
-        return process.state(of: group)?.mayVote ?? true && (group != .topology || !isHeldUp(process))
+        return process.state(of: group)?.mayVote ?? true && (group != .topology || !awaitsVotelessReplicas(process))
     }
 
     /// Whether the metadata group can never retire a node's previous disk, because it waits for queue replicas that
     /// have lost their votes on the current disk.
-    private func isHeldUp(_ process: SimulatedProcess) -> Bool {
+    private func awaitsVotelessReplicas(_ process: SimulatedProcess) -> Bool {
         process.shard.readiness.votelessReplicas > 0
             && topology.returningStores.contains { topology.owner(of: $0.store) == process.node }
     }
 
     /// Whether every group has a running majority of voters without the `excluded` nodes.
-    func canSpare(_ few: [NodeID]) -> Bool {
+    func canSpare(_ excluded: [NodeID]) -> Bool {
         topology.lastApplied > .zero
             && cluster.expectedGroups.allSatisfy { group in
                 let voters = cluster.voters(of: group)
-                return voters.count { !few.contains($0) } > voters.count / 2 && canSpare(few, in: group)
+                return voters.count { !excluded.contains($0) } > voters.count / 2 && canSpare(excluded, in: group)
             }
     }
 
     /// Whether all nodes are up, and every member of the group that is not `excluded` votes or could be promoted.
-    func canSpare(_ few: [NodeID], in group: GroupID) -> Bool {
+    func canSpare(_ excluded: [NodeID], in group: GroupID) -> Bool {
         let voters = cluster.voters(of: group)
         return processes.count == simulation.size && voters.count >= cluster.voterCount(of: group)
             && cluster.members(of: group).allSatisfy { member in
-                guard !few.contains(member) else { return true }
+                guard !excluded.contains(member) else { return true }
                 guard let state = process(member)?.state(of: group) else { return false }
                 return state.mayVote && state.isJoined && (state.isVoter || !voters.contains(member))
             }

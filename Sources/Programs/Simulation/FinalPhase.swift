@@ -14,7 +14,7 @@ struct FinalPhase: SimulationComponent {
         network.healAll()
         simulation.keptDown = []
         if plan.rawLoss > 0 || plan.clientLoss > 0 { network.resetAll() }
-        directories.returnOwedDisk()
+        directories.returnNeededDisk()
         cluster.releases.finishUpgrade()
         let absent = beginLastingOutage()
         for node in nodes {
@@ -26,66 +26,72 @@ struct FinalPhase: SimulationComponent {
         // Work that the faults have delayed must finish first.
         let busy = processes.map { max($0.busyUntil, $0.diskBusyUntil) }
         simulation.advance(to: busy.reduce(max(now, network.busyUntil), max))
-        if let absent { endureOutage(of: absent) }
-        if !directories.away.isEmpty { directories.mountMissedDisks() }
+        if let absent { checkOutage(of: absent) }
+        if !directories.unmounted.isEmpty { directories.mountMissedDisks() }
         let healed = now
-        simulation.reach("every group has a leader in time", within: .seconds(2) + health.idlePassTime) {
+        simulation.eventually("every group has a leader in time", within: .seconds(2) + health.idlePassTime) {
             health.leaderlessGroup
         }
         // A node that changes its data directory twice in a row needs two or three seconds to get the metadata that
         // records its new incarnation.
-        simulation.reach("queues of one node alone are served or gone", within: .seconds(5)) { unserved }
+        simulation.eventually("queues of one node alone are served or gone", within: .seconds(5)) { unservedLocalQueue }
         cluster.grow(by: plan.nodes - simulation.size)
         // The metadata group waits for the queues before it gives up an unmounted disk that may return.
         let timeout = Interval.seconds(plan.disks.away == nil ? 10 : 20)
         // A cluster with metadata learners changes one voter every three seconds.
-        simulation.reach("every member votes in time", within: timeout + .seconds(plan.layout.isChosen ? 20 : 0)) {
-            health.voteless
+        simulation.eventually("every member votes in time", within: timeout + .seconds(plan.layout.isChosen ? 20 : 0)) {
+            health.missingVoter
         }
-        simulation.reach("the upgrade completes", within: .seconds(10)) { cluster.releases.unfinishedUpgrade }
-        try? LastingOutages(script: Script(simulation: simulation)).endureAny()
-        try? LastingCuts(script: Script(simulation: simulation)).endureAny()
-        simulation.reach("blocked dead letters delay no others", within: .seconds(30)) {
-            FailingServices.delayedLetter(simulation)
+        simulation.eventually("the upgrade completes", within: .seconds(10)) { cluster.releases.unfinishedUpgrade }
+        try? LastingOutages(script: Script(simulation: simulation)).runIfDrawn()
+        try? LastingCuts(script: Script(simulation: simulation)).runIfDrawn()
+        simulation.eventually("blocked dead letters delay no others", within: .seconds(30)) {
+            FailingServices.delayedDeadLetter(simulation)
         }
         simulation.isDraining = true
         // An abandoned move keeps its messages reserved for a minute.
         let drainTime = Interval.seconds(options.hasSingleMessages ? 150 : options.hasWorkQueues ? 90 : 30)
-        simulation.reach("all queues drain, and every request is answered", within: drainTime) { undrained }
+        simulation.eventually("all queues drain, and every request is answered", within: drainTime) { undrainedQueue }
         simulation.transactions?.finish()
         simulation.applications?.finish()
         if let streams = simulation.streams {
-            simulation.reach("the clients of streams finish", within: .seconds(30)) { streams.unfinishedWork }
-            simulation.reach("retention applies", within: .seconds(15)) { streams.checker.excess }
-            simulation.reach("all replicas have all records in their files", within: .seconds(30)) {
+            simulation.eventually("the clients of streams finish", within: .seconds(30)) { streams.unfinishedWork }
+            simulation.eventually("retention applies", within: .seconds(15)) { streams.checker.excess }
+            simulation.eventually("all replicas have all records in their files", within: .seconds(30)) {
                 streams.missingRecord
             }
         }
         if let shovels = simulation.shovels {
-            simulation.reach("shovels drain their sources", within: .seconds(120)) { shovels.checker.unfinishedWork }
-            if simulation.failure == nil { shovels.checker.account() }
+            simulation.eventually("shovels drain their sources", within: .seconds(120)) {
+                shovels.checker.unfinishedWork
+            }
+            if simulation.failure == nil { shovels.checker.checkFinalState() }
         }
         simulation.mqtt?.finish()
         // Runs with a planted bug skip this long wait, so that the search for a catching seed is fast.
         if plant == nil || options.scenario != nil {
-            simulation.reach("every queue is at its preferred leader", within: .seconds(60)) { health.misplacedQueue }
+            simulation.eventually("every queue is at its preferred leader", within: .seconds(60)) {
+                health.misplacedQueue
+            }
         }
-        simulation.reach("all replicas agree", within: .seconds(5)) { differing }
-        simulation.reach("no copy passes for late", within: .seconds(5)) { late }
-        simulation.reach("what rotted is repaired, read or not", within: .seconds(60)) { rotten }
-        simulation.reach("disk use is back to what is needed", within: .seconds(60)) { space.overfull }
-        simulation.reach("alarms end, and gateways give their memory back", invariant: "memory", within: .seconds(10)) {
+        simulation.eventually("all replicas agree", within: .seconds(5)) { differingReplica }
+        simulation.eventually("no copy passes for late", within: .seconds(5)) { laggingReplica }
+        simulation.eventually("what rotted is repaired, read or not", within: .seconds(60)) { damagedEntry }
+        simulation.eventually("disk use is back to what is needed", within: .seconds(60)) { space.overfullDisk }
+        simulation.eventually(
+            "alarms end, and gateways give their memory back", invariant: "memory", within: .seconds(10)
+        ) {
             heldResource
         }
         space.checkDiskAlarm()
-        simulation.reach("idle queues hold no read buffers", within: .seconds(5)) { reading }
+        simulation.eventually("idle queues hold no read buffers", within: .seconds(5)) { heldReadBuffers }
         guard simulation.failure == nil else { return }
         StateComparison(simulation: simulation).run()
-        queueChecker.account()
+        queueChecker.checkFinalState()
         simulation.trace.log("all is well after \(Trace.seconds(Instant(nanoseconds: (now - healed).nanoseconds)))")
     }
 
-    private var unserved: String? {
+    private var unservedLocalQueue: String? {
         for queue in topology.groups where queue.isTransient {
             let isServed = process(queue.members[0])?.serves(queue.group) == true
             if !isServed { return "\(queue.members) do not serve \(queue.group)" }
@@ -93,11 +99,9 @@ struct FinalPhase: SimulationComponent {
         return nil
     }
 
-    private var undrained: String? {
-        if (1...plan.queues).contains(where: { topology.queue("q\($0)", vhost: "/") == nil }) {
-            return "a queue was not declared"
-        }
-        for group in cluster.expectedGroups where queueChecker.models[group]?.owedCount ?? 0 > 0 {
+    private var undrainedQueue: String? {
+        if (1...plan.queues).contains(where: { topology.queue("q\($0)") == nil }) { return "a queue was not declared" }
+        for group in cluster.expectedGroups where queueChecker.models[group]?.unconsumedCount ?? 0 > 0 {
             return "\(group) still holds \(queueChecker.models[group]?.description ?? "")"
         }
         for process in processes {
@@ -111,26 +115,26 @@ struct FinalPhase: SimulationComponent {
     }
 
     /// Describes a node that reports lagging replicas, which load balancers and operators would avoid.
-    private var late: String? {
+    private var laggingReplica: String? {
         for process in processes where process.shard.readiness.lateReplicas > 0 {
             return "\(process.node) considers \(process.shard.readiness.lateReplicas) replicas to be lagging"
         }
         return nil
     }
 
-    private var reading: String? {
+    private var heldReadBuffers: String? {
         processes.flatMap(\.shards).first { $0.inspector.memoryUse.readBuffers + $0.inspector.memoryUse.reading > 0 }
             .map { "\($0.node) has \($0.inspector.memoryUse)" }
     }
 
-    private var rotten: String? {
+    private var damagedEntry: String? {
         for process in processes {
-            if let location = process.rottenEntry { return "\(process.node) has a damaged entry at \(location)" }
+            if let location = process.unreadableEntry { return "\(process.node) has a damaged entry at \(location)" }
         }
         return nil
     }
 
-    private var differing: String? {
+    private var differingReplica: String? {
         for group in cluster.expectedGroups {
             let intended = cluster.members(of: group)
             let processes = processes.filter { intended.contains($0.node) }
@@ -173,28 +177,28 @@ struct FinalPhase: SimulationComponent {
     /// Crashes the damaged node and an undamaged one, and returns the undamaged node, which stays down at first. The
     /// other checks would pass a cluster that merely waits for that node.
     private func beginLastingOutage() -> NodeID? {
-        guard plan.damage != nil, simulation.lostNode == nil, directories.isSettled, directories.away.isEmpty,
+        guard plan.damage != nil, simulation.lostNode == nil, directories.isSettled, directories.unmounted.isEmpty,
             random.oneIn(2), let node = pick(nodes.filter { $0 != faults.damagedNode })
         else { return nil }
-        for node in [node, faults.damagedNode] { simulation.crash(node, isMachine: false) }
+        for node in [node, faults.damagedNode] { simulation.crash(node, isPowerLoss: false) }
         simulation.keptDown = [node]
         return node
     }
 
     /// A group has to elect a leader if its live members together hold every entry, or a snapshot that covers it.
     /// The snapshot of a stream includes its records.
-    private func endureOutage(of node: NodeID) {
+    private func checkOutage(of node: NodeID) {
         simulation.coverage.add(.lastingOutage)
         simulation.advance(to: now + .seconds(1))
-        simulation.reach("a live majority serves while a node stays down", within: .seconds(8)) {
-            cluster.expectedGroups.first { cluster.leader(of: $0) == nil && isWholeAmongLiveNodes($0) }
+        simulation.eventually("a live majority serves while a node stays down", within: .seconds(8)) {
+            cluster.expectedGroups.first { cluster.leader(of: $0) == nil && isCompleteAmongLiveNodes($0) }
                 .map { "\($0) has no leader; " + health.states(of: $0) }
         }
         simulation.keptDown = []
         simulation.start(node)
     }
 
-    private func isWholeAmongLiveNodes(_ group: GroupID) -> Bool {
+    private func isCompleteAmongLiveNodes(_ group: GroupID) -> Bool {
         let learners = cluster.hasLearners(group) ? Set(nodes).subtracting(cluster.metadataVoters) : []
         let live = processes.filter { $0.state(of: group) != nil && !learners.contains($0.node) }
         guard let descriptor = live.first?.configurations(of: group).last?.descriptor,

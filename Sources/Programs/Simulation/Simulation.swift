@@ -98,7 +98,7 @@ package final class Simulation {
     func setVolume(of node: NodeID, _ change: (inout Volume) -> Void) { change(&volumes[Int(node.rawValue) - 1]) }
     /// The node whose data directory has permanently lost records.
     var lostNode: NodeID? { nodes.first { volume(of: $0).hasLostRecords } }
-    func isSuspect(_ node: NodeID) -> Bool { volumes[Int(node.rawValue) - 1].isSuspect }
+    func wasDamaged(_ node: NodeID) -> Bool { volumes[Int(node.rawValue) - 1].wasDamaged }
 
     func atlas(of node: NodeID) -> FaultAtlas { volumes[Int(node.rawValue) - 1].atlas }
     func setAtlas(of node: NodeID, _ change: (inout FaultAtlas) -> Void) {
@@ -112,7 +112,7 @@ package final class Simulation {
     }
 
     /// Whether the process has run since `start`, and its node has had no fault since then.
-    func isCalm(_ process: SimulatedProcess, since start: Instant) -> Bool {
+    func isStable(_ process: SimulatedProcess, since start: Instant) -> Bool {
         process.isAlive && process.startedAt <= start && disturbances[process.node] ?? .zero <= start
     }
 
@@ -121,17 +121,17 @@ package final class Simulation {
         let since = ago(.seconds(3))
         return processes.count == size
             && processes.allSatisfy { process in
-                isCalm(process, since: since)
+                isStable(process, since: since)
                     && process.peers.allSatisfy { process.shard.isUp($0) && process.peerLinks[$0] != nil }
             }
     }
 
     /// Whether the nodes that are up have had no fault since `start`, and neither have the links between them.
-    func areLiveNodesCalm(since start: Instant) -> Bool {
+    func areLiveNodesStable(since start: Instant) -> Bool {
         let live = processes
         return live.allSatisfy { a in
-            isCalm(a, since: start)
-                && live.allSatisfy { a.node >= $0.node || network.isCalm(a.node, $0.node, since: start) }
+            isStable(a, since: start)
+                && live.allSatisfy { a.node >= $0.node || network.isStable(a.node, $0.node, since: start) }
         }
     }
 
@@ -145,10 +145,10 @@ package final class Simulation {
 
     func start(_ node: NodeID) {
         guard process(node) == nil, !keptDown.contains(node) else { return }
-        guard !incarnations.isTooSoon(node) else {
+        guard !incarnations.isTooSoonAfterSwap(node) else {
             return scheduler.after(.milliseconds(20)) { [unowned self] in start(node) }
         }
-        guard let (log, store, entropy) = open(node) else { return }
+        guard let (log, store, entropy) = openLog(node) else { return }
         raftChecker.recovered(node, store)
         guard failure == nil else { return log.close() }
         var recovered = store
@@ -167,7 +167,7 @@ package final class Simulation {
     }
 
     /// Opens the log on a node's disk, and returns nil if that fails.
-    func open(_ node: NodeID) -> (log: NodeLog<VirtualDisk>, store: RecoveredStore, entropy: SeededRandom)? {
+    func openLog(_ node: NodeID) -> (log: NodeLog<VirtualDisk>, store: RecoveredStore, entropy: SeededRandom)? {
         let disk = disk(of: node)
         var entropy = SeededRandom(seed: random.next())
         let readErrors = disk.readErrors
@@ -212,33 +212,33 @@ package final class Simulation {
     }
 
     /// Kills a node's process. The page cache survives, unless a power loss discards the unsynced data.
-    func crash(_ node: NodeID, isMachine: Bool) {
+    func crash(_ node: NodeID, isPowerLoss: Bool) {
         guard let process = process(node) else {
             // Power may fail during a start.
-            if isMachine { losePowerOfDisk(node) }
+            if isPowerLoss { losePowerOfDisk(node) }
             return
         }
         totals.crashes += 1
-        trace.note(node, isMachine ? "power loss" : "crash", 0, 0)
+        trace.note(node, isPowerLoss ? "power loss" : "crash", 0, 0)
         running[Int(node.rawValue) - 1] = nil
-        network.lost(process, isMachine: isMachine)
+        network.lost(process, isPowerLoss: isPowerLoss)
         process.crash()
-        if isMachine { losePowerOfDisk(node) }
+        if isPowerLoss { losePowerOfDisk(node) }
         DiskDamage(self, on: node).loseRecords()
         if plan.disks.copies != nil && random.oneIn(2) { directories.copyDisk(of: process) }
     }
 
     /// Replaces the disk of a stopped node, and returns the old disk.
-    func exchange(_ next: Volume, on node: NodeID) -> Volume {
+    func swapDisk(_ next: Volume, on node: NodeID) -> Volume {
         let old = volume(of: node)
         volumes[Int(node.rawValue) - 1] = next
-        directories.outdated.remove(node)
+        directories.undetected.remove(node)
         if let store = old.store { metadataChecker.unmounted(store) }
         if !hasFaults { next.disk.recover() }
         return old
     }
 
-    func count(_ disk: VirtualDisk) {
+    func countErrors(_ disk: VirtualDisk) {
         coverage.add(.readError, disk.readErrors)
         coverage.add(.failedSync, disk.failedSyncs)
     }
@@ -278,7 +278,7 @@ package final class Simulation {
         advance(to: max(end, now))
         if failure == nil { FinalPhase(simulation: self).run() }
         let simulated = now - Simulation.start
-        for volume in volumes + directories.volumes { count(volume.disk) }
+        for volume in volumes + directories.volumes { countErrors(volume.disk) }
         let result = SimulationResult(
             seed: options.seed, nodes: size, queues: plan.queues, hash: trace.hash, operations: totals.operations,
             elections: totals.elections, crashes: totals.crashes, snapshotsTaken: totals.snapshotsTaken,
@@ -315,7 +315,7 @@ package final class Simulation {
     }
 
     /// Advances time until `problem` returns nil, and fails the run if that takes longer than `limit`.
-    func reach(_ aim: String, invariant: String = "liveness", within limit: Interval, _ problem: () -> String?) {
+    func eventually(_ aim: String, invariant: String = "liveness", within limit: Interval, _ problem: () -> String?) {
         let deadline = now + limit
         while failure == nil {
             guard let found = problem() else { return }
@@ -347,7 +347,7 @@ package final class Simulation {
     }
 
     /// Returns a random duration between `low` and `high`, biased towards short ones.
-    func some(_ low: Interval, _ high: Interval) -> Interval {
+    func randomTime(_ low: Interval, _ high: Interval) -> Interval {
         let span = high.nanoseconds - low.nanoseconds
         return low + Interval(nanoseconds: min(random.next(below: span), random.next(below: span)))
     }

@@ -30,6 +30,6 @@ extension SimulationComponent {
 
     func process(_ node: NodeID) -> SimulatedProcess? { simulation.process(node) }
     func pick<T>(_ choice: [T]) -> T? { simulation.pick(choice) }
-    func some(_ low: Interval, _ high: Interval) -> Interval { simulation.some(low, high) }
+    func randomTime(_ low: Interval, _ high: Interval) -> Interval { simulation.randomTime(low, high) }
     func fail(_ invariant: String, _ detail: String) { simulation.fail(invariant, detail) }
 }

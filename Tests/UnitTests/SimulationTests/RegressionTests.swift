@@ -2,7 +2,7 @@ import Primitives
 import Simulation
 import Testing
 
-/// Situations that once showed a bug. Scenarios produce them, because what a seed draws changes with every new fault.
+/// Situations that have revealed bugs. They are scenarios, because every new kind of fault changes all seeds.
 @Suite struct RegressionTests {
     @Test(arguments: [
         // A learner of a group with a short log must acknowledge an entry before it becomes a voter.
@@ -10,7 +10,7 @@ import Testing
         // The entries that an interrupted transfer leaves in a log must not count as the leader's.
         .interruptedTransfer,
     ])
-    func aScenarioReachesItsGoalAndRepeatsItself(scenario: Scenario) {
+    func aScenarioReachesItsGoalAndIsDeterministic(scenario: Scenario) {
         let options = SimulationOptions(seed: 3, duration: .seconds(1), scenario: scenario)
         let result = Simulation(options).run()
         #expect(result.failure == nil)
@@ -24,8 +24,7 @@ import Testing
         #expect(Simulation(options).run().failure?.detail == "there were no tasks of overloaded loops")
     }
 
-    /// Five nodes and many queues are drawn, and their queues drain like others'.
-    @Test func someSeedsHaveFiveNodes() {
+    @Test func someSeedsHaveFiveNodesOrManyQueues() {
         let results = (1...16 as ClosedRange<UInt64>).map {
             Simulation(SimulationOptions(seed: $0, duration: .seconds(3))).run()
         }

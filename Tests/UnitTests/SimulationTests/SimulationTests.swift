@@ -5,7 +5,7 @@ import TestSeeds
 import Testing
 
 @Suite struct SimulationTests {
-    /// Runs seeds until they have reached all the points. A sample is only the first seed, which just has to pass.
+    /// Runs seeds until they have reached all coverage points. A sampled test run only requires the first seed to pass.
     private func expectToReach(
         _ points: [CoveragePoint], with seeds: some Sequence<UInt64>, _ options: (UInt64) -> SimulationOptions
     ) {
@@ -20,14 +20,14 @@ import Testing
     }
 
     @Test(arguments: TestSeeds.sample(1...6))
-    func aSeedBreaksNothingAndRepeatsItself(seed: UInt64) {
+    func aSeedPassesAndIsDeterministic(seed: UInt64) {
         let options = SimulationOptions(seed: seed, duration: .seconds(5))
         let first = Simulation(options).run()
         #expect(first.failure == nil)
         #expect(Simulation(options).run().hash == first.hash)
     }
 
-    @Test func aSeedWithZonesBreaksNothingAndRepeatsItself() {
+    @Test func aSeedWithZonesPassesAndIsDeterministic() {
         let options = SimulationOptions(seed: 5, duration: .seconds(3), nodes: 6...6, zones: 3)
         let first = Simulation(options).run()
         #expect(first.failure == nil && first.nodes == 6)
@@ -42,15 +42,13 @@ import Testing
         }
     }
 
-    @Test func seedsDiffer() {
+    @Test func differentSeedsHaveDifferentHashes() {
         let first = Simulation(SimulationOptions(seed: 1, duration: .seconds(2))).run()
         let second = Simulation(SimulationOptions(seed: 2, duration: .seconds(2))).run()
         #expect(first.hash != second.hash)
     }
 
-    /// Clients get their work done, and rare paths are reached: snapshots taken and sent, segments given up, damaged
-    /// entries fetched from other nodes.
-    @Test func seedsReachTheStoragesRarePaths() {
+    @Test func seedsInstallSnapshotsRetireSegmentsAndRepairEntries() {
         var snapshots: UInt64 = 0
         var installed: UInt64 = 0
         var retired: UInt64 = 0
@@ -74,14 +72,13 @@ import Testing
             """)
     }
 
-    /// Disks leave their machines and come back, and clocks, numbers and links are wrong.
-    @Test func seedsReachWhatBecomesOfWholeDisks() {
+    @Test func seedsUnmountRollBackAndReplaceDisks() {
         let points: [CoveragePoint] = [
-            .diskAway, .diskReturn, .olderCopy, .setAside, .staleIncarnation, .otherNumber, .renewedDisk, .severedLink,
-            .metadataRound, .droppedConnection,
+            .diskAway, .diskReturn, .olderCopy, .setAside, .staleIncarnation, .wrongNodeID, .replacedDisk,
+            .dataLinkPartition, .metadataRound, .droppedConnection,
         ]
         var coverage = Coverage()
-        // The first seeds are known to reach the points. The others take over when a change shifts them.
+        // The first seeds are known to reach the points. The others are a fallback if the draws change.
         for seed in [1, 7, 10, 14, 16] + Array(UInt64(2)...120) {
             let simulation = Simulation(SimulationOptions(seed: seed, duration: .seconds(15)))
             // Only one seed in ten can reach the two rarest points.
@@ -113,7 +110,7 @@ import Testing
     @Test func applicationsUseExchangesSpoolsAndDelays() {
         let points: [CoveragePoint] = [
             .routedMessage, .broadcastMessage, .spooledMessage, .retakenQueue, .lateBinding, .directReply,
-            .deletedLetter,
+            .deletedDeadLetter,
         ]
         expectToReach(points, with: 1...40) {
             SimulationOptions(seed: $0, duration: .seconds(15), hasApplications: true)
@@ -150,7 +147,7 @@ import Testing
         expectToReach(points, with: 1...30) { SimulationOptions(seed: $0, duration: .seconds(10), hasAMQP10: true) }
     }
 
-    @Test func moversCommitInEveryProtocolAndMeetEveryFault() {
+    @Test func transactionsCommitInEveryProtocolAndFailInEveryWay() {
         let points: [CoveragePoint] = [
             .moveInOneSession, .moveAcrossSessions, .moveOverSTOMP, .moveFlaw, .moveRefusedByQueue, .moveTimeout,
         ]
@@ -159,7 +156,7 @@ import Testing
         }
     }
 
-    @Test func workQueuesAreGroupedPausedAndFreed() {
+    @Test func workQueuesAreGroupedPausedAndUnparked() {
         let points: [CoveragePoint] = [.groupedMessage, .limitPolicy, .queuePause, .parkedGroup, .takenMessage]
         expectToReach(points, with: 1...30) { SimulationOptions(seed: $0, duration: .seconds(10), hasWorkQueues: true) }
     }
@@ -172,7 +169,7 @@ import Testing
         #expect(result.coverage[.amqp10Confirm] > 0 && result.coverage[.amqp10Delivery] > 0)
     }
 
-    /// `Tests/run simulation` has every planted bug caught; this checks what counts as a catch.
+    /// `Tests/run simulation` catches every planted bug. This test checks which failures count as catching one.
     @Test func aPlantedBugIsCaughtOnlyByItsOwnInvariant() throws {
         let failures = (1...120 as ClosedRange<UInt64>).lazy.compactMap { seed in
             Simulation(SimulationOptions(seed: seed, duration: .seconds(20), plant: .ackBeforeFsync)).run().failure

@@ -198,7 +198,7 @@ final class SimulatedAMQP10Client: SimulatedConnectionClient {
         }
         var bytes: [UInt8] = []
         client.flush { bytes += $0 }
-        socket.sendInPieces(bytes) { [weak self] in self?.random.next(below: $0) ?? 0 }
+        socket.sendInChunks(bytes) { [weak self] in self?.random.next(below: $0) ?? 0 }
     }
 
     // MARK: Receiving

@@ -105,7 +105,8 @@ final class SimulatedAMQP10Receiver {
         simulation.coverage.add(.amqp10Delivery)
         if link?.credit == 0 { isDraining = false }
         guard let mark = message.annotations.first(where: { $0.key == .symbol(Self.mark) }) else {
-            guard let model, let number = simulation.queueChecker.message(stamp, in: queue.group, takesLetters: false),
+            guard let model,
+                let number = simulation.queueChecker.message(stamp, in: queue.group, getsDeadLetters: false),
                 !model.credit.unmarked.contains(.init(tag: name, message: number))
             else { return }
             return simulation.fail("annotations", "\(name) got message \(number) without its annotation")

@@ -56,7 +56,7 @@ final class ApplicationPublisher {
                 handler?()
             }
         case .delivered(let reply, _):
-            guard let stamp = reply.body.withUnsafeBytes({ MessageStamp($0) }), stamp.publisher == number else {
+            guard let stamp = MessageStamp(reply.body), stamp.publisher == number else {
                 return simulation.fail("direct replies", "a client of \(process.node) got another's reply")
             }
             replies.insert(stamp.message)

@@ -11,7 +11,7 @@ final class Applications {
     private let subscribers: [Subscriber]
     private let routedQueues: [RoutedQueue]
     private let delayed: DelayedMessages
-    private let letters: DeadLetterFanout
+    private let deadLetters: DeadLetterFanout
     private let server = QueueReader("calls")
     private var publishers: [NodeID: ApplicationPublisher] = [:]
     private var publisherCount: UInt64 = 0
@@ -31,12 +31,12 @@ final class Applications {
         subscribers = (0..<random.pick(3, 8, 24)).map { Subscriber($0, tenant, ledger) }
         routedQueues = (1...2).map { RoutedQueue("routed-\($0)", &random) }
         delayed = DelayedMessages(tenant, ledger)
-        letters = DeadLetterFanout(tenant)
+        deadLetters = DeadLetterFanout(tenant)
         self.random = random
         for reader in routedQueues.map(\.reader) {
             reader.onDelivery = { [unowned simulation, unowned ledger, inbox = reader.inbox] stamp, _, _ in
                 simulation.coverage.add(.routedMessage)
-                guard !ledger.isMeant(stamp.message, for: inbox) else { return }
+                guard !ledger.isIntended(stamp.message, for: inbox) else { return }
                 simulation.fail("routing", "\(inbox.name) got message \(stamp.message), which matches no binding")
             }
         }
@@ -52,39 +52,41 @@ final class Applications {
         simulation.scheduler.after(.milliseconds(1 + random.next(below: 80))) { [unowned self] in
             start()
             guard let process = random.element(of: simulation.processes) else { return }
-            process.loop(after: .zero) { [unowned self, unowned process] in turn(on: process) }
+            process.loop(after: .zero) { [unowned self, unowned process] in nextStep(on: process) }
         }
     }
 
-    func beginFaults() { simulation.faults.chain(.seconds(10)) { [unowned self] in silenceSubscriber() } }
+    func beginFaults() { simulation.faults.every(.seconds(10)) { [unowned self] in silenceSubscriber() } }
 
     func finish() {
         guard !isIdle else { return }
-        simulation.reach("the applications are served", within: .seconds(30)) {
+        simulation.eventually("the applications are served", within: .seconds(30)) {
             if !tenant.isDeclared { return "their queues are not declared" }
             return subscribers.first { !$0.isSubscribed }.map { "\($0.name) has no queue" }
                 ?? simulation.nodes.first { publishers[$0]?.isOpen != true || publishers[$0]?.isSettled != true }
                 .map { "the publisher on \($0) waits" }
         }
-        simulation.reach("all queues get their messages", invariant: DeliveryLedger.invariant, within: .seconds(30)) {
+        simulation.eventually(
+            "all queues get their messages", invariant: DeliveryLedger.invariant, within: .seconds(30)
+        ) {
             ledger.missingMessage
         }
         for publisher in simulation.nodes.compactMap({ publishers[$0] }) {
             var sent: UInt64?
             publisher.process.loop(after: .zero) { [unowned self] in sent = call(with: publisher) }
-            simulation.reach("calls are answered", invariant: "direct replies", within: .seconds(10)) {
+            simulation.eventually("calls are answered", invariant: "direct replies", within: .seconds(10)) {
                 sent.map(publisher.replies.contains) == true ? nil : "the client of \(publisher.process.node) waits"
             }
         }
     }
 
-    private func turn(on process: SimulatedProcess) {
+    private func nextStep(on process: SimulatedProcess) {
         guard tenant.isDeclared else {
             let own = routedQueues.flatMap(\.declarations) + [server.declaration()]
-            return tenant.declare(own + delayed.declarations + letters.declarations, through: process)
+            return tenant.declare(own + delayed.declarations + deadLetters.declarations, through: process)
         }
-        let readers = routedQueues.map(\.reader) + [delayed.bound, delayed.late, letters.audit, server]
-        for reader in readers + (simulation.isDraining ? [letters.full] : []) {
+        let readers = routedQueues.map(\.reader) + [delayed.bound, delayed.late, deadLetters.audit, server]
+        for reader in readers + (simulation.isDraining ? [deadLetters.full] : []) {
             reader.subscribe(through: process, tenant, ledger)
         }
         for subscriber in subscribers where random.oneIn(4) { subscriber.subscribe(through: process) }
@@ -99,7 +101,7 @@ final class Applications {
         case 5..<8: publishToTopic(with: publisher)
         case 8..<10: publishWithHeaders(with: publisher)
         case 10..<12: delayed.publish(with: publisher, &random)
-        case 12..<14: letters.turn(with: publisher, &random)
+        case 12..<14: deadLetters.nextStep(with: publisher, &random)
         case 14: call(with: publisher)
         default: if random.oneIn(2) { random.element(of: subscribers)?.leave() }
         }
@@ -137,11 +139,10 @@ final class Applications {
         guard let silent = random.element(of: subscribers)?.process?.node,
             let writer = random.element(of: simulation.nodes.filter { $0 != silent })
         else { return }
-        let directions = simulation.nodes.filter { $0 != silent }.flatMap { [(silent, $0), ($0, silent)] }
-        simulation.faults.cut(directions, for: .milliseconds(4_000 + random.next(below: 2_000)))
+        simulation.faults.cutOff([silent], for: .milliseconds(4_000 + random.next(below: 2_000)))
         guard random.oneIn(2) else { return }
         simulation.scheduler.after(.milliseconds(3_900)) { [unowned simulation] in
-            if simulation.faults.isActive { simulation.crash(writer, isMachine: false) }
+            if simulation.faults.isActive { simulation.crash(writer, isPowerLoss: false) }
         }
     }
 }

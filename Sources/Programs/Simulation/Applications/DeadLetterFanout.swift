@@ -31,21 +31,21 @@ final class DeadLetterFanout {
         ]
     }
 
-    func turn(with publisher: ApplicationPublisher, _ random: inout SeededRandom) {
-        let (process, letters) = (publisher.process, tenant.contents(of: source.inbox.name))
-        if letters.count < Self.backlogLimit {
+    func nextStep(with publisher: ApplicationPublisher, _ random: inout SeededRandom) {
+        let (process, deadLetters) = (publisher.process, tenant.contents(of: source.inbox.name))
+        if deadLetters.count < Self.backlogLimit {
             let message = publisher.publish(to: "", key: source.inbox.name, for: [audit.inbox, full.inbox])
             let versions = [source, audit, full].map { tenant.machine(of: $0.inbox.name)?.version ?? 0 }
             if versions.contains(where: { $0 < 7 }) { lastUnnumbered = message }
         }
-        guard random.oneIn(4), letters.count > 4, let letter = random.element(of: letters),
+        guard random.oneIn(4), deadLetters.count > 4, let deadLetter = random.element(of: deadLetters),
             let queue = tenant.queue(source.inbox.name), process.broker.oldestTopology.isEnabled(.singleMessages)
         else { return }
-        for target in [audit, full] { target.inbox.deleted.insert(letter.message) }
+        for target in [audit, full] { target.inbox.deleted.insert(deadLetter.message) }
         let deadline = process.now + .seconds(1)
         MessageEditor(process.broker.loop, queue: queue.group).edit(
-            .delete, in: .parked, ids: [MessageID(rawValue: letter.position.rawValue)],
+            .delete, in: .parked, ids: [MessageID(rawValue: deadLetter.position.rawValue)],
             while: { [unowned process] in process.now < deadline }
-        ) { [unowned simulation = tenant.simulation] _ in simulation.coverage.add(.deletedLetter) }
+        ) { [unowned simulation = tenant.simulation] _ in simulation.coverage.add(.deletedDeadLetter) }
     }
 }

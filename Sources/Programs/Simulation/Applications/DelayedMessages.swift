@@ -50,7 +50,7 @@ final class DelayedMessages {
             connection.leave()
             guard tenant.isDelayed(message) else { return }
             tenant.simulation.coverage.add(.lateBinding)
-            ledger.owe(message, to: late.inbox)
+            ledger.expect(message, to: late.inbox)
         }
     }
 }

@@ -8,7 +8,7 @@ final class Inbox {
     var mayGetTwice: (_ message: UInt64) -> Bool = { _ in false }
     /// The messages that an operator may have deleted on their way here.
     var deleted: Set<UInt64> = []
-    fileprivate var owed: Set<UInt64> = []
+    fileprivate var expected: Set<UInt64> = []
     fileprivate var received: Set<UInt64> = []
     fileprivate var receivedUnmarked: Set<UInt64> = []
 
@@ -24,7 +24,7 @@ final class DeliveryLedger {
     private unowned let simulation: Simulation
     /// The queues that each message is for, by its number.
     private var targets: [UInt64: [Inbox]] = [:]
-    private var debtors: [Inbox] = []
+    private var waitingInboxes: [Inbox] = []
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
@@ -34,25 +34,27 @@ final class DeliveryLedger {
         return MessageStamp(message: number, publisher: publisher, number: number)
     }
 
-    func confirmed(_ message: UInt64) { for inbox in targets[message] ?? [] { owe(message, to: inbox) } }
+    func confirmed(_ message: UInt64) { for inbox in targets[message] ?? [] { expect(message, to: inbox) } }
 
-    func owe(_ message: UInt64, to inbox: Inbox) {
+    func expect(_ message: UInt64, to inbox: Inbox) {
         guard !inbox.received.contains(message) else { return }
-        if inbox.owed.isEmpty && !debtors.contains(where: { $0 === inbox }) { debtors.append(inbox) }
-        inbox.owed.insert(message)
+        if inbox.expected.isEmpty && !waitingInboxes.contains(where: { $0 === inbox }) { waitingInboxes.append(inbox) }
+        inbox.expected.insert(message)
     }
 
-    func isMeant(_ message: UInt64, for inbox: Inbox) -> Bool { targets[message]?.contains { $0 === inbox } ?? false }
+    func isIntended(_ message: UInt64, for inbox: Inbox) -> Bool {
+        targets[message]?.contains { $0 === inbox } ?? false
+    }
 
     /// Returns nil, and fails the run, if nobody has published the message.
     func received(_ body: Bytes, in inbox: Inbox, isRedelivered: Bool) -> MessageStamp? {
-        guard let stamp = body.withUnsafeBytes({ MessageStamp($0) }), targets[stamp.message] != nil else {
+        guard let stamp = MessageStamp(body), targets[stamp.message] != nil else {
             simulation.fail("no invention", "\(inbox.name) delivered a message that was never published")
             return nil
         }
         simulation.trace.log("\(inbox.name) delivered message \(stamp.message)")
         inbox.received.insert(stamp.message)
-        inbox.owed.remove(stamp.message)
+        inbox.expected.remove(stamp.message)
         if !isRedelivered, !inbox.receivedUnmarked.insert(stamp.message).inserted, !inbox.mayGetTwice(stamp.message) {
             simulation.fail("dedup", "\(inbox.name) got message \(stamp.message) twice")
         }
@@ -60,8 +62,8 @@ final class DeliveryLedger {
     }
 
     var missingMessage: String? {
-        for inbox in debtors where !inbox.isLost() {
-            if let oldest = inbox.owed.subtracting(inbox.deleted).min() {
+        for inbox in waitingInboxes where !inbox.isLost() {
+            if let oldest = inbox.expected.subtracting(inbox.deleted).min() {
                 return "\(inbox.name) lacks message \(oldest)"
             }
         }

@@ -23,14 +23,14 @@ final class QueueReader {
     func subscribe(through process: SimulatedProcess, _ tenant: Tenant, _ ledger: DeliveryLedger) {
         guard channel?.isOpen != true, let channel = tenant.connect(to: process)?.openChannel() else { return }
         self.channel = channel
-        channel.onMethod = { [unowned self, unowned channel] heard in
-            guard case .basicDeliver(let delivery) = heard.method,
-                let stamp = ledger.received(heard.body, in: inbox, isRedelivered: delivery.redelivered)
+        channel.onMethod = { [unowned self, unowned channel] incoming in
+            guard case .basicDeliver(let delivery) = incoming.method,
+                let stamp = ledger.received(incoming.body, in: inbox, isRedelivered: delivery.redelivered)
             else { return }
-            onDelivery(stamp, heard, channel)
+            onDelivery(stamp, incoming, channel)
             channel.send(.basicAck(BasicAck(deliveryTag: delivery.deliveryTag)))
         }
-        channel.ask(.basicQos(BasicQos(prefetchCount: 16))) { _ in }
-        channel.ask(.basicConsume(BasicConsume(queue: inbox.name, consumerTag: inbox.name))) { _ in }
+        channel.ask(.basicQos(BasicQos(prefetchCount: 16)))
+        channel.ask(.basicConsume(BasicConsume(queue: inbox.name, consumerTag: inbox.name)))
     }
 }

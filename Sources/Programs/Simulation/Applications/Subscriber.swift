@@ -60,17 +60,17 @@ final class Subscriber {
         let channel = connection.openChannel()
         let inbox = Inbox(name)
         var newest: [UInt64: UInt64] = [:]
-        channel.onMethod = { [unowned self, weak connection] heard in
+        channel.onMethod = { [unowned self, weak connection] incoming in
             guard connection != nil, connection === self.connection else { return }
-            if case .channelClose(let close) = heard.method, close.replyCode == ReplyCode.resourceLocked.rawValue,
+            if case .channelClose(let close) = incoming.method, close.replyCode == ReplyCode.resourceLocked.rawValue,
                 isPromised
             {
                 let placement = tenant.queue(name).map { "\($0.placement)" } ?? "gone"
                 simulation.fail(
                     "exclusive queues are freed", "\(process.node) says that \(name) is locked; it is \(placement)")
             }
-            guard case .basicDeliver(let delivery) = heard.method else { return leave() }
-            guard let stamp = ledger.received(heard.body, in: inbox, isRedelivered: delivery.redelivered),
+            guard case .basicDeliver(let delivery) = incoming.method else { return leave() }
+            guard let stamp = ledger.received(incoming.body, in: inbox, isRedelivered: delivery.redelivered),
                 delivery.exchange == Self.exchange
             else { return }
             simulation.coverage.add(.broadcastMessage)
@@ -84,12 +84,11 @@ final class Subscriber {
             [unowned self, unowned process] _ in
             if isPromised { checkOwner(of: name, process) }
         }
-        channel.ask(.queueBind(QueueBind(queue: name, exchange: Self.exchange))) { _ in }
+        channel.ask(.queueBind(QueueBind(queue: name, exchange: Self.exchange)))
         // A temporary queue makes the delayed exchange keep a copy of each message.
         if number.isMultiple(of: 3) {
             channel.ask(
-                .queueBind(QueueBind(queue: name, exchange: DelayedMessages.exchange, routingKey: DelayedMessages.key))
-            ) { _ in }
+                .queueBind(QueueBind(queue: name, exchange: DelayedMessages.exchange, routingKey: DelayedMessages.key)))
         }
         channel.ask(.basicConsume(BasicConsume(queue: name, consumerTag: name, noAck: true))) {
             [unowned self, weak connection] _ in

@@ -49,7 +49,7 @@ final class Tenant {
         guard let connection = process.clients.openConnection(vhost: Self.vhost) else { return }
         let channel = connection.openChannel()
         declaringChannel = channel
-        for method in declarations { channel.ask(method) { _ in } }
+        for method in declarations { channel.ask(method) }
         channel.ask(.basicQos(BasicQos(prefetchCount: 1))) { [unowned self, unowned connection] _ in
             declaredAt = topology.lastApplied
             connection.leave()
@@ -61,7 +61,7 @@ final class Tenant {
     func observe(_ changes: [TopologyChange], in topology: Topology) {
         for case .queueCreated(let queue) in changes where queue.vhost == Self.vhost {
             machines[queue.group] = QueueMachine()
-            machines[queue.group]?.planted.activeBug = simulation.plant?.letterBug
+            machines[queue.group]?.planted.activeBug = simulation.plant?.deadLetterBug
         }
         for group in topology.spools.queues where !topology.spools.orphans(of: group).isEmpty {
             if replayedQueues.insert(group).inserted { simulation.coverage.add(.orphanedSpool) }

@@ -54,11 +54,11 @@ final class ElectionCauseCheck: SimulationComponent {
         guard let leaderTerm, !leaderTerm.isOver, !leaderTerm.hasRival, leaderTerm.process !== process,
             leaderTerm.began <= start,
             leaderTerm.movedAt <= start,
-            plan.rawLoss == 0, plan.clientLoss == 0, simulation.isCalm(leaderTerm.process, since: start)
+            plan.rawLoss == 0, plan.clientLoss == 0, simulation.isStable(leaderTerm.process, since: start)
         else { return }
         let voters = simulation.raftChecker.voters(leaderTerm.process, of: group)
         guard voters.contains(where: { $0.node == leaderTerm.process.node }),
-            !voters.contains(where: { simulation.isSuspect($0.node) })
+            !voters.contains(where: { simulation.wasDamaged($0.node) })
         else { return }
         let hearing = voters.count { voter in
             guard let other = simulation.process(voter.node), voter.store == other.shard.store else { return false }
@@ -67,8 +67,8 @@ final class ElectionCauseCheck: SimulationComponent {
             let verifiedAt = cluster.operatorChecks.verifiedAt[voter.node] ?? .zero
             let wasIsolated = other.shard.trust.awaitsVerification || verifiedAt > start
             return other === leaderTerm.process
-                || (hasReplica && !wasIsolated && simulation.isCalm(other, since: start)
-                    && network.isCalm(voter.node, leaderTerm.process.node, since: start))
+                || (hasReplica && !wasIsolated && simulation.isStable(other, since: start)
+                    && network.isStable(voter.node, leaderTerm.process.node, since: start))
         }
         if hearing > voters.count / 2 {
             fail(

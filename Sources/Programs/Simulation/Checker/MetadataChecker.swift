@@ -8,41 +8,41 @@ final class MetadataChecker: SimulationComponent {
     unowned let simulation: Simulation
     private(set) var topology = Topology()
     /// The index at which each request has changed the metadata.
-    private var changed: [TopologyRequestID: LogIndex] = [:]
+    private var appliedRequests: [TopologyRequestID: LogIndex] = [:]
     /// The index at which each feature that affects the rules of queues was enabled.
     private var enabledAt: [ClusterFeature: LogIndex] = [:]
     /// The data directories that were ever unmounted.
-    private var displaced: Set<StoreID> = []
+    private var everUnmounted: Set<StoreID> = []
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
-    func unmounted(_ store: StoreID) { displaced.insert(store) }
+    func unmounted(_ store: StoreID) { everUnmounted.insert(store) }
 
     /// Rebuilds the topology from the entries that have survived the loss of a majority.
     func rewind(to entries: ArraySlice<Entry>) {
         queueChecker.noteRoutes()
         topology = Topology()
         for entry in entries { _ = topology.apply(entry) }
-        changed = changed.filter { $0.value <= topology.lastApplied }
+        appliedRequests = appliedRequests.filter { $0.value <= topology.lastApplied }
     }
 
     func apply(_ entry: Entry) {
         queueChecker.noteRoutes()
         // Until this feature is enabled, a repeated request may take effect twice.
-        let isOnce = topology.isEnabled(.singleRequests)
+        let isDeduplicated = topology.isEnabled(.singleRequests)
         let earlier = plan.shard.healing.after == nil ? nil : topology
         var moved: [GroupID: QueueRecord] = [:]
         for applied in topology.apply(entry) {
             let hasChanged = !applied.changes.isEmpty && applied.request != .none
             for case .storeReplaced(let node, let store) in applied.changes {
                 checkReplacement(of: node, by: store)
-                directories.storeReplaced(of: node)
+                directories.directoryReplaced(of: node)
             }
             for case .queueCreated(let queue) in applied.changes where options.operatorRole != nil {
                 cluster.operatorChecks.created(queue, by: entry, in: simulation)
             }
             for case .queueDeleted(let queue) in applied.changes where LeasedQueues.contains(queue) {
-                checkEnd(of: queue)
+                checkAutoDeletion(of: queue)
             }
             for case .queueMembersChanged(let queue) in applied.changes {
                 guard let earlier,
@@ -50,7 +50,7 @@ final class MetadataChecker: SimulationComponent {
                 else { continue }
                 cluster.healing.check(queue, changedBy: applied.request, from: old.members, in: simulation)
             }
-            if isOnce && hasChanged { checkFirst(applied.request, entry.index) }
+            if isDeduplicated && hasChanged { checkAppliedOnce(applied.request, entry.index) }
             simulation.rounds.applied(applied)
             simulation.refusals.observe(applied.changes, at: entry.index)
             simulation.applications?.tenant.observe(applied.changes, in: topology)
@@ -62,8 +62,8 @@ final class MetadataChecker: SimulationComponent {
     }
 
     /// Checks that an auto-delete or expiring queue was sealed against new consumers before its deletion.
-    private func checkEnd(of queue: QueueRecord) {
-        simulation.coverage.add(.endedLease)
+    private func checkAutoDeletion(of queue: QueueRecord) {
+        simulation.coverage.add(.autoDeletedQueue)
         guard let model = queueChecker.models[queue.group], model.behaviour.sealsBeforeAutoDeletion, !model.isSealed
         else { return }
         fail("queues in use stay", "\(queue.name), \(queue.group), is deleted and may have consumers")
@@ -79,8 +79,8 @@ final class MetadataChecker: SimulationComponent {
         fail("types of queues", "\(queue.name), a \(queue.type.rawValue) queue, has other rules")
     }
 
-    private func checkFirst(_ request: TopologyRequestID, _ index: LogIndex) {
-        if let known = changed.updateValue(index, forKey: request) {
+    private func checkAppliedOnce(_ request: TopologyRequestID, _ index: LogIndex) {
+        if let known = appliedRequests.updateValue(index, forKey: request) {
             fail("requests once", "\(request) has changed the metadata at \(known) and at \(index)")
         }
     }
@@ -88,8 +88,13 @@ final class MetadataChecker: SimulationComponent {
     /// Checks that the metadata replaces a node's data directory only if that was lost or unmounted.
     private func checkReplacement(of node: NodeID, by store: StoreID) {
         guard let old = topology.stores(of: node).dropLast().last?.store, !old.isAwaited, !store.isAwaited,
-            !displaced.contains(old)
+            !everUnmounted.contains(old)
         else { return }
         fail("replacement", "\(node) is recorded with \(store), but never lost \(old)")
     }
+}
+
+extension Topology {
+    /// Looks up a queue of the default virtual host, which most workloads use.
+    func queue(_ name: String) -> QueueRecord? { queue(name, vhost: "/") }
 }

@@ -15,7 +15,7 @@ final class QueueChecker: SimulationComponent {
         var isReceivedFresh = false
         var isWithdrawn = false
         /// Identifies the sequence within which the message must stay in order; nil for a delayed message.
-        var line: PublisherLine?
+        var orderingKey: OrderingKey?
         /// The message's number in the queue to which an operator has begun to move it.
         var copy: UInt64?
     }
@@ -47,13 +47,13 @@ final class QueueChecker: SimulationComponent {
         if simulation.applications?.tenant.apply(entry) == true { return }
         var model =
             models.removeValue(forKey: group)
-            ?? QueueModel(group, takesLetters: QueueProfile.takesLetters(topology.queue(group: group)?.name))
-        let takesLetters = model.takesLetters
-        if takesLetters { deadLetters.targets.insert(group) }
+            ?? QueueModel(group, getsDeadLetters: QueueProfile.getsDeadLetters(topology.queue(group: group)?.name))
+        let getsDeadLetters = model.getsDeadLetters
+        if getsDeadLetters { deadLetters.targets.insert(group) }
         model.machine.planted.activeBug = plant == .lookaheadForgotten ? .forgetsLookahead : plant?.workQueueBug
         if simulation.options.hasSingleMessages && model.applied == .zero { prepareForJobs(&model) }
         takeovers.check(entry, model, in: simulation)
-        model.apply(entry) { message($0, in: group, takesLetters: takesLetters) }
+        model.apply(entry) { message($0, in: group, getsDeadLetters: getsDeadLetters) }
         if entry.index.rawValue % 256 == 0 { model.compareAll() }
         simulation.trace.log(
             "\(group), \(topology.queue(group: group)?.name ?? "deleted"), \(entry.index): \(entry.commands)")
@@ -109,17 +109,19 @@ final class QueueChecker: SimulationComponent {
         let stamp = MessageStamp(message: UInt64(published.count) + 1, publisher: publisher, number: count)
         for group in [home] + others {
             var message = Published(group: group, stamp: stamp)
-            if options.delay == nil { message.line = PublisherLine(publisher: publisher, priority: options.priority) }
+            if options.delay == nil {
+                message.orderingKey = OrderingKey(publisher: publisher, priority: options.priority)
+            }
             published.append(message)
         }
         return stamp
     }
 
     /// Returns the number under which a queue knows the stamped message, or nil if it was not published there.
-    func message(_ stamp: MessageStamp, in group: GroupID, takesLetters: Bool) -> UInt64? {
+    func message(_ stamp: MessageStamp, in group: GroupID, getsDeadLetters: Bool) -> UInt64? {
         var number = stamp.message
         while number >= 1, number <= published.count, published[Int(number) - 1].stamp == stamp {
-            if published[Int(number) - 1].group == group || takesLetters {
+            if published[Int(number) - 1].group == group || getsDeadLetters {
                 return published[Int(number) - 1].isWithdrawn ? nil : number
             }
             if let copy = published[Int(number) - 1].copy, published[Int(copy) - 1].group == group { return copy }
@@ -165,7 +167,7 @@ final class QueueChecker: SimulationComponent {
 
     /// Checks that a queue is gone when a client receives `delete-ok`.
     func checkGone(_ group: GroupID, _ name: String) {
-        guard topology.queue(name, vhost: "/")?.group == group else { return }
+        guard topology.queue(name)?.group == group else { return }
         fail("deletions", "\(name) was reported as deleted, but \(group) still exists")
     }
 
@@ -220,9 +222,8 @@ final class QueueChecker: SimulationComponent {
         _ group: GroupID, by process: SimulatedProcess, _ consumer: SimulatedConsumer, isRedelivered: Bool,
         _ body: Bytes
     ) -> UInt64? {
-        let takesLetters = models[group]?.takesLetters ?? false
-        guard let stamp = body.withUnsafeBytes({ MessageStamp($0) }),
-            let message = message(stamp, in: group, takesLetters: takesLetters)
+        let getsDeadLetters = models[group]?.getsDeadLetters ?? false
+        guard let stamp = MessageStamp(body), let message = message(stamp, in: group, getsDeadLetters: getsDeadLetters)
         else {
             fail("no invention", "\(process.node) delivered a message that was never published")
             return nil
@@ -236,7 +237,7 @@ final class QueueChecker: SimulationComponent {
             return nil
         }
         simulation.trace.log("\(process.node) delivered message \(message) of \(group) to '\(consumer.tag)'")
-        if !isRedelivered && !takesLetters { checkFirstDelivery(message, stamp, by: process, consumer) }
+        if !isRedelivered && !getsDeadLetters { checkFirstDelivery(message, stamp, by: process, consumer) }
         let index = Int(message) - 1
         guard published[index].group == group else { return nil }
         if isRedelivered && !published[index].isReceived { checkOvertaken(message, stamp, in: group, consumer) }
@@ -256,14 +257,14 @@ final class QueueChecker: SimulationComponent {
             fail("dedup", "message \(message) was delivered twice without the redelivered flag")
         }
         published[index].isReceivedFresh = true
-        guard let line = published[index].line else { return }
-        if let newest = consumer.newest[line], newest >= stamp.number {
+        guard let orderingKey = published[index].orderingKey else { return }
+        if let newest = consumer.newest[orderingKey], newest >= stamp.number {
             fail(
                 "FIFO",
                 "\(process.node)/\(consumer.tag) got message \(stamp.number) of publisher \(stamp.publisher) after "
                     + "\(newest)")
         }
-        consumer.newest[line] = stamp.number
+        consumer.newest[orderingKey] = stamp.number
     }
 
     /// Checks a message that is marked as redelivered although no client has received it. It may arrive out of order
@@ -271,7 +272,8 @@ final class QueueChecker: SimulationComponent {
     private func checkOvertaken(
         _ message: UInt64, _ stamp: MessageStamp, in group: GroupID, _ consumer: SimulatedConsumer
     ) {
-        guard let line = published[Int(message) - 1].line, consumer.newest[line] ?? 0 > stamp.number,
+        guard let orderingKey = published[Int(message) - 1].orderingKey,
+            consumer.newest[orderingKey] ?? 0 > stamp.number,
             let records = models[group]?.records, records.assignments[message, default: 0] < 2
         else { return }
         guard records.reserved.contains(message), topology.queue(group: group).map(topology.deliversAhead) != false
@@ -290,7 +292,7 @@ final class QueueChecker: SimulationComponent {
     }
 
     /// Checks the outcome of every confirmed message at the end of a run, when all queues are empty.
-    func account() {
+    func checkFinalState() {
         for index in published.indices where published[index].isConfirmed && !isGone(published[index].group) {
             let message = published[index]
             let number = UInt64(index) + 1
@@ -302,7 +304,7 @@ final class QueueChecker: SimulationComponent {
             case .purged, .dropped, .removed: break
             case .refused: fail("no loss", "message \(number) was both refused and confirmed")
             case .deadLettered:
-                if !hasLetter(message.stamp) {
+                if !hasDeadLetter(message.stamp) {
                     fail("no loss", "confirmed message \(number) was dead-lettered, but is in no queue")
                 }
             case .settled, .discarded:
@@ -333,10 +335,10 @@ final class QueueChecker: SimulationComponent {
 
     /// Whether a dead-letter queue has stored the message. Unlike `DeadLetterCheck`, this also covers a dead letter
     /// whose source was deleted or whose target had no route.
-    private func hasLetter(_ stamp: MessageStamp) -> Bool {
+    private func hasDeadLetter(_ stamp: MessageStamp) -> Bool {
         deadLetters.hasLostTarget
             || models.contains { group, model in
-                model.takesLetters && (model.fates[stamp.message] != nil || abandoned.contains(group))
+                model.getsDeadLetters && (model.fates[stamp.message] != nil || abandoned.contains(group))
             }
     }
 

@@ -125,9 +125,9 @@ extension RaftChecker {
 
     /// Checks that entries acknowledged in this term are not truncated. Rolled-back disks are exempt.
     func checkTruncation(_ process: SimulatedProcess, _ group: GroupID, _ index: LogIndex) {
-        guard let state = process.state(of: group), state.mayVote, !forgetful.contains(process.shard.store)
+        guard let state = process.state(of: group), state.mayVote, !rolledBack.contains(process.shard.store)
         else { return }
-        let name = Acknowledger(group: group, term: state.term, instance: instance(of: group, in: process))
+        let name = AcknowledgementKey(group: group, term: state.term, instance: instance(of: group, in: process))
         if let acknowledged = acknowledgements[name], acknowledged >= index {
             fail(
                 "acknowledged entries stay",

@@ -8,19 +8,17 @@ extension RaftChecker {
         switch event {
         case .becameLeader(let group, let term, _): becameLeader(process, group, term)
         // A damaged disk may have lost entries that it had acknowledged.
-        case .violation(_, .forgotAcknowledged(let node, _)) where simulation.isSuspect(node): break
+        case .violation(_, .forgotAcknowledged(let node, _)) where simulation.wasDamaged(node): break
         case .violation(let group, let violation): fail("Raft core", "\(process.node) in \(group): \(violation)")
         case .malformedMessage(let from, let reason):
             fail("peer protocol", "\(process.node) received a malformed message from \(from): \(reason)")
         case .readFailed(let group, let reason):
-            if !simulation.isSuspect(process.node) {
-                fail("log store", "\(process.node) in \(group): \(reason)")
-            }
+            if !simulation.wasDamaged(process.node) { fail("log store", "\(process.node) in \(group): \(reason)") }
         case .entryDamaged(let group, let index, _):
             simulation.trace.log("\(process.node) found \(index) of \(group) damaged")
             simulation.coverage.add(.damagedEntry)
             if elections.leaderTerms[group]?.process === process { simulation.coverage.add(.damagedLeader) }
-            if !simulation.isSuspect(process.node) {
+            if !simulation.wasDamaged(process.node) {
                 fail("log store", "\(process.node): damaged \(index) of \(group)")
             }
         case .entryRepaired(let group, let index):
@@ -64,7 +62,7 @@ extension RaftChecker {
             }
         case .recordDamaged(let record): simulation.trace.log("\(process.node) writes \(record) again")
         case .historiesDiverged(let node):
-            guard plan.disks.unwitnessedCopies == nil || directories.putBack.isEmpty else { break }
+            guard plan.disks.unwitnessedCopies == nil || directories.rolledBack.isEmpty else { break }
             fail("older copies", "\(process.node) and \(node) diverge, although no witness was absent")
         case .orphanRemoved(let group, _): simulation.trace.log("\(process.node) removes the orphan \(group)")
         case .copyVerified: cluster.operatorChecks.verifiedAt[process.node] = now

@@ -6,27 +6,27 @@ import Topology
 extension RaftChecker {
     /// Rewinds the checker to the surviving logs. All processes are down, and the data directories `stores` are lost.
     func lostMajority(_ stores: [StoreID], _ surviving: SurvivingReplicas) {
-        givenUp.formUnion(stores)
+        lostDirectories.formUnion(stores)
         cluster.operatorChecks.recovered = surviving
-        for group in configurations.keys { configurations[group] = configurations[group]?.map { leveled($0) } }
+        for group in configurations.keys { configurations[group] = configurations[group]?.map { demotingLost($0) } }
         let broken = committed.keys.sorted().filter { surviving.isBroken($0) }
         for group in broken {
-            longest[group] = surviving.longest(of: group).map { ($0.end.1, $0.end.0) }
+            longestLogEnds[group] = surviving.longest(of: group).map { ($0.end.1, $0.end.0) }
             rewind(group, to: surviving.count(of: committed[group] ?? [], in: group))
         }
         // The declarations of these queues were lost, so their group IDs may be reused.
-        let unborn = Set(committed.keys).union(entries.keys.map(\.group)).filter {
+        let undeclared = Set(committed.keys).union(entries.keys.map(\.group)).filter {
             $0 != .topology && topology.queue(group: $0) == nil && !topology.isDeleted($0)
         }
-        for group in unborn {
+        for group in undeclared {
             committed[group] = nil
             configurations[group] = nil
-            history[group] = nil
+            appliedEntries[group] = nil
             queueChecker.forget(group)
             simulation.mqtt?.model.remove(group)
         }
         // Indices and terms that only the lost disks knew may be reused for other entries and leaders.
-        let affected = Set(broken + unborn)
+        let affected = Set(broken + undeclared)
         entries = entries.filter { name, _ in !affected.contains(name.group) || surviving.has(name) || isCommitted(name)
         }
         unapplied = unapplied.filter { name, _ in !affected.contains(name.group) || surviving.has(name) }
@@ -36,7 +36,7 @@ extension RaftChecker {
         elections.leaderTerms = [:]
     }
 
-    private func isCommitted(_ name: EntryName) -> Bool {
+    private func isCommitted(_ name: EntryID) -> Bool {
         let index = Int(name.index.rawValue) - 1
         return committed[name.group].map { index < $0.count && $0[index].term == name.term } ?? false
     }
@@ -50,8 +50,8 @@ extension RaftChecker {
         }
         committed[group] = left
         configurations[group] = configurations[group]?.filter { $0.index.rawValue <= UInt64(count) }
-        guard let entries = history[group], entries.count > count else { return }
-        history[group] = Array(entries.prefix(count))
+        guard let entries = appliedEntries[group], entries.count > count else { return }
+        appliedEntries[group] = Array(entries.prefix(count))
         guard group != .topology else { return simulation.metadataChecker.rewind(to: entries.prefix(count)) }
         queueChecker.forget(group)
         simulation.mqtt?.model.forget(group)
@@ -60,7 +60,7 @@ extension RaftChecker {
 
     /// Checks that the first leader after the loss of a majority has the longest surviving log.
     func checkFirstLeader(_ process: SimulatedProcess, _ group: GroupID, in term: Term) {
-        guard let longest = longest.removeValue(forKey: group), longest.index > process.base(of: group)
+        guard let longest = longestLogEnds.removeValue(forKey: group), longest.index > process.base(of: group)
         else {
             return
         }

@@ -12,17 +12,17 @@ extension RaftChecker {
 
     func acknowledged(_ reply: AppendReply, by process: SimulatedProcess, in group: GroupID) {
         guard reply.isAccepted, reply.mayVote else { return }
-        let name = Acknowledger(group: group, term: reply.term, instance: instance(of: group, in: process))
+        let name = AcknowledgementKey(group: group, term: reply.term, instance: instance(of: group, in: process))
         acknowledgements[name] = max(acknowledgements[name] ?? .zero, reply.index)
     }
 
     /// Records a late vote or acknowledgement of a removed replica. It counts for that replica, not its successor.
-    func heard(_ item: PeerPayloadItem, from instance: ReplicaInstance, to node: NodeID) {
+    func noteLateReply(_ item: PeerPayloadItem, from instance: ReplicaInstance, to node: NodeID) {
         switch item.raftMessage {
         case .voteReply(let reply) where reply.isGranted:
             votes[Ballot(group: item.group, term: reply.term, voter: instance)] = node
         case .appendReply(let reply) where reply.isAccepted && reply.mayVote:
-            let name = Acknowledger(group: item.group, term: reply.term, instance: instance)
+            let name = AcknowledgementKey(group: item.group, term: reply.term, instance: instance)
             acknowledgements[name] = max(acknowledgements[name] ?? .zero, reply.index)
         default: break
         }
@@ -52,12 +52,14 @@ extension RaftChecker {
             ReplicaInstance(member) == instance
         {
             fail("removal", "\(process.node) removes its replica of \(group) while it is a \(member.role)")
-        } else if hasAllCommitted(process.shard.store, group), !isKept(group, by: { ReplicaInstance($0) != instance }) {
+        } else if hasAllCommitted(process.shard.store, group),
+            !hasCompleteMajority(group, by: { ReplicaInstance($0) != instance })
+        {
             let others = (configurations[group]?.last?.descriptor.members ?? []).filter {
                 ReplicaInstance($0) != instance
             }
             // The group had removed this member before all the others were permanently lost.
-            guard !others.allSatisfy({ givenUp.contains($0.store) }) else {
+            guard !others.allSatisfy({ lostDirectories.contains($0.store) }) else {
                 return MajorityLoss(simulation: simulation).abandon(group)
             }
             fail(
@@ -96,7 +98,7 @@ extension RaftChecker {
         let own = instance(of: state.group, in: process)
         let holders = voters.filter { voter in
             if ReplicaInstance(voter) == own { return isOnDisk(process, state.group, state.commit) }
-            let name = Acknowledger(group: state.group, term: state.term, instance: ReplicaInstance(voter))
+            let name = AcknowledgementKey(group: state.group, term: state.term, instance: ReplicaInstance(voter))
             return acknowledgements[name] ?? .zero >= state.commit
         }
         if holders.count < voters.count / 2 + 1 {
@@ -132,7 +134,7 @@ extension RaftChecker {
         for (earlier, later) in zip(all, all.dropFirst()) {
             // A damaged replica that has regained its vote may have missed configurations in between.
             let between = configurations[group]?.contains { $0.index > earlier.index && $0.index < later.index }
-            if between ?? false && simulation.isSuspect(process.node) { continue }
+            if between ?? false && simulation.wasDamaged(process.node) { continue }
             checkStep(earlier, later, in: group)
             if later == all.last, state.role == .leader, later.index > before?.configurationIndex ?? later.index {
                 checkPromotion(earlier, later, state)
@@ -143,8 +145,8 @@ extension RaftChecker {
 
     private func checkStep(_ earlier: GroupConfiguration, _ later: GroupConfiguration, in group: GroupID) {
         guard !isRecovery([earlier, later], in: group) else { return }
-        let old = Set(leveled(earlier).descriptor.voters)
-        let new = Set(leveled(later).descriptor.voters)
+        let old = Set(demotingLost(earlier).descriptor.voters)
+        let new = Set(demotingLost(later).descriptor.voters)
         if old.symmetricDifference(new).count > 1 {
             fail("one step at a time", "\(group) goes from \(earlier) to \(later)")
         }
@@ -152,15 +154,13 @@ extension RaftChecker {
 
     /// Checks that a promoted learner has acknowledged at least one entry to the leader that promotes it.
     private func checkPromotion(_ earlier: GroupConfiguration, _ later: GroupConfiguration, _ state: ReplicaState) {
-        for member in leveled(later).descriptor.voters where !earlier.descriptor.voters.contains(member) {
+        for member in demotingLost(later).descriptor.voters where !earlier.descriptor.voters.contains(member) {
             // Only data directories are compared: a new replica's first replies are attributed to its predecessor.
-            let hasSpoken = acknowledgements.contains { name, index in
+            let hasAcknowledged = acknowledgements.contains { name, index in
                 name.group == state.group && name.term == state.term && name.instance.store == member.store
                     && index > .zero
             }
-            if !hasSpoken {
-                fail("promotion", "\(member) of \(state.group) becomes a voter with an empty log")
-            }
+            if !hasAcknowledged { fail("promotion", "\(member) of \(state.group) becomes a voter with an empty log") }
         }
     }
 
@@ -170,20 +170,21 @@ extension RaftChecker {
         guard group == .topology else { return false }
         let chosen = compared.map(\.descriptor).filter { $0.revision > 0 }
         return chosen.contains { $0.voters.count <= 1 }
-            && chosen.flatMap(\.members).contains { givenUp.contains($0.store) }
+            && chosen.flatMap(\.members).contains { lostDirectories.contains($0.store) }
     }
 
     /// Demotes permanently lost members to learners, so that recovered and other replicas can be compared.
-    func leveled(_ configuration: GroupConfiguration) -> GroupConfiguration {
+    func demotingLost(_ configuration: GroupConfiguration) -> GroupConfiguration {
         var next = configuration
-        for index in next.descriptor.members.indices where givenUp.contains(next.descriptor.members[index].store) {
+        for index in next.descriptor.members.indices
+        where lostDirectories.contains(next.descriptor.members[index].store) {
             next.descriptor.members[index].role = .learner
         }
         return next
     }
 
     private func note(_ found: GroupConfiguration, in group: GroupID) {
-        var found = leveled(found)
+        var found = demotingLost(found)
         // In the initial configuration, the revision identifies the replica and so differs between replicas.
         if found.index == .zero { found.descriptor.revision = 0 }
         guard let known = configurations[group]?.last(where: { $0.index <= found.index }) else {
@@ -215,7 +216,7 @@ extension RaftChecker {
     func checkCandidacy(of process: SimulatedProcess, _ group: GroupID, in term: Term) {
         let ballot = Ballot(group: group, term: term, voter: instance(of: group, in: process))
         guard let earlier = candidacies.updateValue(process.startedAt, forKey: ballot), earlier != process.startedAt,
-            term > Term(1), !forgetful.contains(process.shard.store), !simulation.isSuspect(process.node),
+            term > Term(1), !rolledBack.contains(process.shard.store), !simulation.wasDamaged(process.node),
             !plan.disks.losesEntries
         else { return }
         fail("one candidacy per term", "\(process.node) asks for votes in \(term) of \(group) again after a restart")

@@ -19,12 +19,12 @@ extension RaftChecker {
             instances[StoredReplica(store: store.storeID, group: group.group)] = created.revision
         }
         // A rolled-back data directory is expected to have lost acknowledged data.
-        if !forgetful.contains(store.storeID) { checkPromises(of: node, store) }
+        if !rolledBack.contains(store.storeID) { checkPromises(of: node, store) }
     }
 
     /// Checks that every recovered replica may vote, unless the disk was damaged or rolled back.
     func restored(_ process: SimulatedProcess) {
-        guard !simulation.isSuspect(process.node), !forgetful.contains(process.shard.store) else { return }
+        guard !simulation.wasDamaged(process.node), !rolledBack.contains(process.shard.store) else { return }
         for group in process.replicaGroups where process.state(of: group)?.mayVote == false {
             fail("a crash costs no vote", "\(process.node) starts without a vote in \(group)")
         }
@@ -42,9 +42,7 @@ extension RaftChecker {
                 continue
             }
             let noted = found.configuration.flatMap { try? ReplicaMetadata(decoding: $0) }?.unverified ?? .none
-            if !found.mayLead && !simulation.isSuspect(node) {
-                fail("recovery", "\(node) found damage in \(group)")
-            }
+            if !found.mayLead && !simulation.wasDamaged(node) { fail("recovery", "\(node) found damage in \(group)") }
             if found.term < promise.term {
                 fail("durable ⊇ acknowledged", "\(node) spoke in \(promise.term) of \(group), recovered \(found.term)")
             }

@@ -9,11 +9,11 @@ import Topology
 extension RaftChecker {
     /// Records that a data directory is permanently lost or set aside.
     func lost(_ store: StoreID) {
-        forgetful.remove(store)
+        rolledBack.remove(store)
         forgetPromises(of: store)
     }
 
-    func wentBack(_ store: StoreID?) { if let store { forgetful.insert(store) } }
+    func noteRollback(_ store: StoreID?) { if let store { rolledBack.insert(store) } }
 
     /// Whether the data directory has ever voted or acknowledged an entry in the metadata group.
     func hasCounted(_ store: StoreID) -> Bool {
@@ -23,9 +23,9 @@ extension RaftChecker {
 
     /// Runs the checks of every tick, and returns whether the Raft checks apply too. They do not apply to a stranded
     /// witness, whose log the checker has discarded. That process must never write an entry.
-    func isWatched(_ process: SimulatedProcess, _ shard: Shard, _ output: ShardOutput) -> Bool {
+    func checkTick(_ process: SimulatedProcess, _ shard: Shard, _ output: ShardOutput) -> Bool {
         bounds.checkTick(of: process, shard, output)
-        guard process.node == directories.stranded else { return true }
+        guard process.node == directories.strandedWitness else { return true }
         for case .entry(let entry) in output.records {
             fail(
                 "histories never merge", "\(process.node) writes \(entry.index) of \(entry.group) into its old history")
@@ -46,10 +46,10 @@ extension RaftChecker {
     /// Checks the incarnation of a process that has opened a peer link.
     func linked(_ process: SimulatedProcess) {
         // Acknowledgements from before a rollback are void, but those from now on are binding.
-        if forgetful.remove(process.shard.store) != nil { forgetPromises(of: process.shard.store) }
+        if rolledBack.remove(process.shard.store) != nil { forgetPromises(of: process.shard.store) }
         let name = (incarnation: process.shard.incarnation, since: process.startedAt)
-        guard let known = speakers[process.node], known.incarnation >= name.incarnation else {
-            speakers[process.node] = name
+        guard let known = linkedProcesses[process.node], known.incarnation >= name.incarnation else {
+            linkedProcesses[process.node] = name
             return
         }
         // A lower incarnation is harmless, because peers soon refuse it.
@@ -78,7 +78,7 @@ extension RaftChecker {
                 guard let state = shard.replicaState(of: group), state.role == .leader else { continue }
                 let since = instances[StoredReplica(store: process.store, group: group)] ?? 0
                 let instance = ReplicaInstance(store: process.store, since: since)
-                acknowledgements[Acknowledger(group: group, term: state.term, instance: instance)] = nil
+                acknowledgements[AcknowledgementKey(group: group, term: state.term, instance: instance)] = nil
             }
         }
     }
@@ -91,8 +91,10 @@ extension RaftChecker {
             guard let member = configurations[group]?.last?.descriptor.member(node), member.store == store,
                 member.role == .voter
             else { continue }
-            let isKept = isKept(group) { $0.node != node && simulation.volume(of: $0.node).store == $0.store }
-            if !isKept { fail("retirement", "\(node) is refused with its disk, which \(group) needs") }
+            let hasCompleteMajority = hasCompleteMajority(group) {
+                $0.node != node && simulation.volume(of: $0.node).store == $0.store
+            }
+            if !hasCompleteMajority { fail("retirement", "\(node) is refused with its disk, which \(group) needs") }
         }
     }
 
@@ -103,13 +105,15 @@ extension RaftChecker {
     }
 
     /// Whether the members selected by `counts` include a majority that has all committed entries on disk.
-    func isKept(_ group: GroupID, by counts: (GroupDescriptor.Member) -> Bool) -> Bool {
+    func hasCompleteMajority(_ group: GroupID, by counts: (GroupDescriptor.Member) -> Bool) -> Bool {
         guard let last = committed[group]?.last else { return true }
         let index = LogIndex(UInt64(committed[group]?.count ?? 0))
         // A leader uses a new configuration before it is committed.
         let known = processes.compactMap { $0.configurations(of: group).last }
         return ([configurations[group]?.last].compactMap(\.self) + known).contains { configuration in
-            let voters = configuration.descriptor.members.filter { $0.role == .voter && !givenUp.contains($0.store) }
+            let voters = configuration.descriptor.members.filter {
+                $0.role == .voter && !lostDirectories.contains($0.store)
+            }
             let count = voters.count { counts($0) && disks[$0.store]?.has(group, index, of: last.term) ?? false }
             return count > voters.count / 2
         }

@@ -26,13 +26,13 @@ final class RaftChecker: SimulationComponent {
         var voter: ReplicaInstance
     }
 
-    struct Acknowledger: Hashable {
+    struct AcknowledgementKey: Hashable {
         var group: GroupID
         var term: Term
         var instance: ReplicaInstance
     }
 
-    struct EntryName: Hashable {
+    struct EntryID: Hashable {
         var group: GroupID
         var index: LogIndex
         var term: Term
@@ -79,28 +79,28 @@ final class RaftChecker: SimulationComponent {
     /// The start time of the process that requested votes in each term.
     var candidacies: [Ballot: Instant] = [:]
     /// The highest index that each replica has acknowledged to the leader of a term.
-    var acknowledgements: [Acknowledger: LogIndex] = [:]
+    var acknowledgements: [AcknowledgementKey: LogIndex] = [:]
     /// The restarted peers that each shard of each node has met since its last observed tick.
     var restarts: [NodeID: [Int: [PeerIdentity]]] = [:]
     /// The committed configurations of each group, in log order.
     var configurations: [GroupID: [GroupConfiguration]] = [:]
-    var entries: [EntryName: (checksum: UInt32, previous: Term?)] = [:]
+    var entries: [EntryID: (checksum: UInt32, previous: Term?)] = [:]
     /// The entries that no replica has applied yet. They are kept because a replica's own copy may become unreadable.
-    var unapplied: [EntryName: Entry] = [:]
+    var unapplied: [EntryID: Entry] = [:]
     var promises: [StoredReplica: Promise] = [:]
     /// The `QueueReplica.since` of the replica that each data directory currently holds.
     var instances: [StoredReplica: UInt64] = [:]
     var removedReplicas = RemovedReplicas()
     /// The data directories that were rolled back to an older copy.
-    var forgetful: Set<StoreID> = []
+    var rolledBack: Set<StoreID> = []
     /// The data directories that were permanently lost as part of a majority.
-    var givenUp: Set<StoreID> = []
+    var lostDirectories: Set<StoreID> = []
     /// The incarnation and start time of each node's newest process that has had a peer link.
-    var speakers: [NodeID: (incarnation: Incarnation, since: Instant)] = [:]
+    var linkedProcesses: [NodeID: (incarnation: Incarnation, since: Instant)] = [:]
     /// All applied entries, kept only in runs that may lose committed entries.
-    var history: [GroupID: [Entry]] = [:]
+    var appliedEntries: [GroupID: [Entry]] = [:]
     /// The end of each group's longest surviving log, from the loss of a majority until the next election.
-    var longest: [GroupID: (index: LogIndex, term: Term)] = [:]
+    var longestLogEnds: [GroupID: (index: LogIndex, term: Term)] = [:]
     /// The committed entries of each group, from index 1.
     var committed: [GroupID: [Committed]] = [:]
     /// The last observed state of each running replica.
@@ -122,7 +122,7 @@ final class RaftChecker: SimulationComponent {
     /// Checks the output of a shard's tick, before any of it is written or sent.
     func observe(_ process: SimulatedProcess, _ shard: Shard, _ output: ShardOutput) {
         queueChecker.takeovers.observe(process)
-        guard isWatched(process, shard, output) else { return }
+        guard checkTick(process, shard, output) else { return }
         var truncated: [GroupID: LogIndex] = [:]
         for record in output.records {
             guard case .truncate(let group, let from) = record else { continue }
@@ -140,7 +140,7 @@ final class RaftChecker: SimulationComponent {
                 lowerPromise(StoredReplica(store: process.shard.store, group: group), below: from)
             case .groupCreated(let group, let bytes): created(group, bytes, process)
             case .groupRemoved(let group, _):
-                removedReplicas.gaveUp(
+                removedReplicas.noteRemoval(
                     instance(of: group, in: process),
                     StoredReplica(store: process.shard.store, group: group), ticket: output.ticket)
                 checkRemoval(of: group, process)
@@ -152,8 +152,8 @@ final class RaftChecker: SimulationComponent {
             // The last messages of a removed replica must not be attributed to its successor.
             for item in PeerPayloadItem.items(of: payload) where item.kind == .raft {
                 let replica = StoredReplica(store: process.shard.store, group: item.group)
-                if let instance = removedReplicas.speaker(replica, at: now), !isOwnWord(item, of: process) {
-                    heard(item, from: instance, to: to)
+                if let instance = removedReplicas.sender(replica, at: now), !isFromCurrentReplica(item, of: process) {
+                    noteLateReply(item, from: instance, to: to)
                     continue
                 }
                 sent(item, from: process, to: to, truncated: truncated[item.group])
@@ -183,7 +183,7 @@ final class RaftChecker: SimulationComponent {
 
     /// Whether the current replica has the acknowledged entry on disk. With a fast disk, it can acknowledge entries
     /// soon after its predecessor was removed.
-    private func isOwnWord(_ item: PeerPayloadItem, of process: SimulatedProcess) -> Bool {
+    private func isFromCurrentReplica(_ item: PeerPayloadItem, of process: SimulatedProcess) -> Bool {
         guard case .appendReply(let reply)? = item.raftMessage, reply.isAccepted,
             let state = process.state(of: item.group), state.term == reply.term
         else { return false }
@@ -208,7 +208,7 @@ final class RaftChecker: SimulationComponent {
         let previous =
             isCertain && isOwn
             ? process.term(of: entry.group, at: entry.index - 1) : nil
-        let name = EntryName(group: entry.group, index: entry.index, term: entry.term)
+        let name = EntryID(group: entry.group, index: entry.index, term: entry.term)
         guard let known = entries[name] else {
             entries[name] = (entry.header.checksum, previous)
             unapplied[name] = entry
@@ -398,11 +398,11 @@ final class RaftChecker: SimulationComponent {
             return
         }
         committed.checksum = checksum
-        let name = EntryName(group: group, index: index, term: committed.term)
+        let name = EntryID(group: group, index: index, term: committed.term)
         guard let entry = unapplied.removeValue(forKey: name) else {
             return fail("checker", "\(process.node) applied \(index) of \(group), which was never appended")
         }
-        if plan.disks.losesEntries { history[group, default: []].append(entry) }
+        if plan.disks.losesEntries { appliedEntries[group, default: []].append(entry) }
         if group == .topology { simulation.metadataChecker.apply(entry) } else { queueChecker.apply(entry) }
     }
 }

@@ -71,16 +71,18 @@ final class RefusalCheck: SimulationComponent {
     private func wasDisturbed(_ attempt: Attempt) -> Bool {
         let lead = min(attempt.time.nanoseconds, Interval.seconds(3).nanoseconds)
         return !simulation.isUndisturbed
-            || !simulation.areLiveNodesCalm(since: Instant(nanoseconds: attempt.time.nanoseconds - lead))
+            || !simulation.areLiveNodesStable(since: Instant(nanoseconds: attempt.time.nanoseconds - lead))
     }
 
     private func hasLease(_ process: SimulatedProcess) -> Bool { process.broker.loops.allSatisfy(\.lease.isHeld) }
 
     private func mayHaveMetMinority(_ attempt: Attempt, _ process: SimulatedProcess) -> Bool {
-        guard attempt.hadLease, hasLease(process), simulation.isCalm(process, since: attempt.time) else { return true }
+        guard attempt.hadLease, hasLease(process), simulation.isStable(process, since: attempt.time) else {
+            return true
+        }
         // Earlier releases have no leases, and the message may also have waited behind others.
         let voters = cluster.metadataVoters
-        let reached = voters.count { $0 == process.node || network.isCalm($0, process.node, since: attempt.time) }
+        let reached = voters.count { $0 == process.node || network.isStable($0, process.node, since: attempt.time) }
         return reached <= voters.count / 2
     }
 

@@ -16,14 +16,15 @@ struct RemovedReplicas {
     private var open: [RaftChecker.StoredReplica] = []
 
     /// - Parameter ticket: identifies the batch of log records that contains the removal.
-    mutating func gaveUp(_ instance: RaftChecker.ReplicaInstance, _ replica: RaftChecker.StoredReplica, ticket: UInt64)
-    {
+    mutating func noteRemoval(
+        _ instance: RaftChecker.ReplicaInstance, _ replica: RaftChecker.StoredReplica, ticket: UInt64
+    ) {
         removals[replica] = Removal(instance: instance, ticket: ticket)
         open.append(replica)
     }
 
     /// Returns the removed replica to which an outgoing message belongs, or nil if it is the current replica's.
-    func speaker(_ replica: RaftChecker.StoredReplica, at now: Instant) -> RaftChecker.ReplicaInstance? {
+    func sender(_ replica: RaftChecker.StoredReplica, at now: Instant) -> RaftChecker.ReplicaInstance? {
         guard let removal = removals[replica] else { return nil }
         // The loop needs one pass to handle the sync, and no peer can know the successor that soon.
         return removal.ended.map { now - $0 < .milliseconds(1) } ?? true ? removal.instance : nil

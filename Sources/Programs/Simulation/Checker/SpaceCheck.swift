@@ -9,8 +9,8 @@ struct SpaceCheck: SimulationComponent {
     unowned let simulation: Simulation
 
     /// Describes a disk that holds more than it needs. Damaged disks are exempt, because unreadable data stays.
-    var overfull: String? {
-        for process in processes where !simulation.isSuspect(process.node) {
+    var overfullDisk: String? {
+        for process in processes where !simulation.wasDamaged(process.node) {
             if let excess = excess(of: process) { return "\(process.node): \(excess)" }
         }
         return nil
@@ -18,9 +18,9 @@ struct SpaceCheck: SimulationComponent {
 
     /// Raises the disk alarm on all nodes, which must then release nearly all obsolete entries.
     func checkDiskAlarm() {
-        var waiting = processes.filter { !simulation.isSuspect($0.node) }
+        var waiting = processes.filter { !simulation.wasDamaged($0.node) }
         let limit = plan.shard.obsoleteLogLimit / 64
-        simulation.reach("a disk alarm frees what can be freed", within: .seconds(10)) {
+        simulation.eventually("a disk alarm frees what can be freed", within: .seconds(10)) {
             // The end of an earlier fault may clear the alarm.
             for process in waiting { process.broker.resources.isDiskLow = true }
             // Credit changes keep adding entries, so each node has to meet the limit only once, at any time.
@@ -70,9 +70,7 @@ struct SpaceCheck: SimulationComponent {
         let needed = process.replicaGroups.reduce(0) { $0 + process.shard(of: $1).inspector.neededBytes(of: $1) }
         if live - needed > groups * group { return "\(live) live bytes in \(groups) groups that need \(needed)" }
         let size = accounts.reduce(0) { $0 + ($1.isSealed ? $1.size : 0) }
-        if size > 3 * segment + 4 * live {
-            return "\(size) bytes of segments for \(live) live ones"
-        }
+        if size > 3 * segment + 4 * live { return "\(size) bytes of segments for \(live) live ones" }
         let files =
             (try? process.disk.list())?.count { StreamFileName($0) == nil && !$0.hasPrefix("known-stores") } ?? 0
         if files > accounts.count + 6 { return "\(files) files for \(accounts.count) segments" }

@@ -11,7 +11,7 @@ struct StateComparison: SimulationComponent {
 
     func run() {
         let digest = Self.digest(topology)
-        for process in processes where process.node != directories.stranded {
+        for process in processes where process.node != directories.strandedWitness {
             simulation.streams?.checker.compareStates(of: process)
             simulation.shovels?.checker.compareStates(of: process)
             simulation.mqtt?.model.compareStates(of: process)

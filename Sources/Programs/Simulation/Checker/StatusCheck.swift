@@ -24,7 +24,7 @@ struct StatusCheck {
             }
             guard let reporter else { continue }
             // The time counts only while the nodes that are up have no fault.
-            let since = wrongSince[queue.group].flatMap { simulation.areLiveNodesCalm(since: $0) ? $0 : nil } ?? now
+            let since = wrongSince[queue.group].flatMap { simulation.areLiveNodesStable(since: $0) ? $0 : nil } ?? now
             wrong[queue.group] = since
             guard now - since > Self.grace + simulation.health.idlePassTime else { continue }
             return simulation.fail(

@@ -19,7 +19,7 @@ struct SurvivingReplicas {
     /// Every surviving log of each group, including those of replicas that cannot vote.
     private var groups: [GroupID: [RecoveredGroup]] = [:]
     /// The entries that any surviving disk holds.
-    private var entries: Set<RaftChecker.EntryName> = []
+    private var entries: Set<RaftChecker.EntryID> = []
 
     /// Whether a surviving disk is an older copy, so that every group may have lost entries.
     private let hasOlderCopy: Bool
@@ -35,7 +35,7 @@ struct SurvivingReplicas {
             for group in contents.groups.map(\.recovered) {
                 groups[group.group, default: []].append(group)
                 for entry in group.retained + group.entries {
-                    entries.insert(RaftChecker.EntryName(group: group.group, index: entry.index, term: entry.term))
+                    entries.insert(RaftChecker.EntryID(group: group.group, index: entry.index, term: entry.term))
                 }
                 guard let losses = GroupLosses(group, store: contents.storeID, lost: lost) else { continue }
                 replicas[group.group, default: []].append(SurvivingReplica(node: node, found: group, losses: losses))
@@ -49,7 +49,7 @@ struct SurvivingReplicas {
         hasOlderCopy || replicas[group]?.contains { $0.losses.quorumState != .goesOn } ?? (groups[group] == nil)
     }
 
-    func has(_ name: RaftChecker.EntryName) -> Bool { entries.contains(name) }
+    func has(_ name: RaftChecker.EntryID) -> Bool { entries.contains(name) }
 
     /// The undamaged replica with the most up-to-date log. It has every committed entry that the others have.
     func longest(of group: GroupID) -> SurvivingReplica? {
@@ -57,13 +57,13 @@ struct SurvivingReplicas {
     }
 
     /// Whether the replica with the longest log can get the votes that it needs.
-    func canGoOn(_ group: GroupID) -> Bool {
+    func canRecover(_ group: GroupID) -> Bool {
         guard let longest = longest(of: group) else { return false }
-        let whole = replicas[group]?.filter { $0.losses.quorumState != .isDamaged }.map(\.node) ?? []
-        let heard = longest.losses.survivors.count { whole.contains($0) }
+        let undamaged = replicas[group]?.filter { $0.losses.quorumState != .isDamaged }.map(\.node) ?? []
+        let available = longest.losses.survivors.count { undamaged.contains($0) }
         // A recovered group needs the votes of all of its survivors.
         return longest.losses.quorumState == .needsRecovery
-            ? heard == longest.losses.survivors.count : heard > longest.losses.members.count / 2
+            ? available == longest.losses.survivors.count : available > longest.losses.members.count / 2
     }
 
     /// The number of committed entries in the longest log. If no replica can lead, any surviving log counts.

@@ -14,17 +14,17 @@ struct TakeoverCheck {
 
     private var silentSince: [View: Instant] = [:]
     /// The last time at which some node had reason to treat each node as failed.
-    private var givenUpAt: [NodeID: Instant] = [:]
+    private var failedAt: [NodeID: Instant] = [:]
     /// The peers that each node considered down at its last tick; nil if all of its peers have to be examined.
-    private var unheard: [NodeID: [NodeID]] = [:]
+    private var downPeers: [NodeID: [NodeID]] = [:]
 
-    mutating func watchAllPeers(of node: NodeID) { unheard[node] = nil }
+    mutating func watchAllPeers(of node: NodeID) { downPeers[node] = nil }
 
     /// Records which peers a process considers down at the end of a tick.
     mutating func observe(_ process: SimulatedProcess) {
-        let peers = unheard[process.node] ?? process.shard.peerNodes
+        let peers = downPeers[process.node] ?? process.shard.peerNodes
         guard !peers.isEmpty else { return }
-        unheard[process.node] = peers.filter { !process.shard.isUp($0) }
+        downPeers[process.node] = peers.filter { !process.shard.isUp($0) }
         // The margin covers the time that a worker needs to learn what the main shard knows.
         let limit = min(Takeover.delay, process.simulation.plan.shard.sessionExpiry).nanoseconds / 2
         for peer in peers {
@@ -36,9 +36,9 @@ struct TakeoverCheck {
             if (process.now - since).nanoseconds >= limit || process.shard.hasEnded(peer)
                 || !isUp && !process.shard.topology.isEnabled(.fencedDeletions)
             {
-                givenUpAt[peer] = process.now
+                failedAt[peer] = process.now
             } else if case .suspected(let reason) = process.liveness.status(of: peer), reason.isEnd {
-                givenUpAt[peer] = process.now
+                failedAt[peer] = process.now
             }
         }
     }
@@ -51,7 +51,7 @@ struct TakeoverCheck {
         let node = active.session.gateway.node
         guard entry.commands.contains(.gatewayDown(node)), let process = simulation.process(node),
             process.shard.incarnation == active.session.incarnation, !simulation.topology.isForgotten(node),
-            givenUpAt[node].map({ $0 < process.startedAt }) ?? true
+            failedAt[node].map({ $0 < process.startedAt }) ?? true
         else { return }
         simulation.fail("short pauses", "\(active) of \(entry.group) is suspended, although no node missed it for long")
     }

@@ -13,17 +13,17 @@ final class ClientPool {
     /// The connections that are not shared between clients.
     private var ownConnections: [SimulatedConnection] = []
     private var connectionClients: [any SimulatedConnectionClient] = []
-    private var users: [QueueWorkload] = []
+    private var workloads: [QueueWorkload] = []
     private var movers: [QueueMover] = []
     private var adminChannel: SimulatedChannel?
     /// The number of unanswered requests for queue counts.
     private var openCounts = 0
     private var ticks: UInt64 = 0
 
-    static let passing = "passing"
+    static let temporaryQueue = "passing"
     /// The name of the exchange that routes messages to both `q1` and `q2`.
     static let pair = "pair"
-    private var usersPerQueue: Int { simulation.size > 5 ? 1 : 3 }
+    private var workloadsPerQueue: Int { simulation.size > 5 ? 1 : 3 }
     private var hasOwnLoad: Bool { simulation.plan.layout.hasClients(on: process.node) }
 
     init(_ process: SimulatedProcess, random: SeededRandom) {
@@ -40,7 +40,7 @@ final class ClientPool {
             connection.leave()
         }
         for client in connectionClients { client.crash() }
-        for user in users { user.nodeDied() }
+        for workload in workloads { workload.nodeDied() }
         simulation.streams?.crashed(process)
         simulation.shovels?.crashed(process)
         simulation.transactions?.crashed(process)
@@ -48,7 +48,7 @@ final class ClientPool {
     }
 
     var isSettled: Bool {
-        openCounts == 0 && adminChannel?.isSettled ?? true && users.allSatisfy(\.isSettled)
+        openCounts == 0 && adminChannel?.isSettled ?? true && workloads.allSatisfy(\.isSettled)
             && movers.allSatisfy(\.isSettled) && connections.allSatisfy(\.isConfirmed)
             && connectionClients.allSatisfy(\.isSettled)
     }
@@ -58,16 +58,16 @@ final class ClientPool {
         let held = connections.contains(where: \.socket.isBlocked) ? ["a connection is not read"] : []
         let publishers = connections.allSatisfy(\.isConfirmed) ? [] : ["a publisher to a new queue"]
         let closing = connectionClients.allSatisfy(\.isSettled) ? [] : ["a connection does not finish closing"]
-        let own = users.filter { !$0.isSettled }.map(\.description)
+        let own = workloads.filter { !$0.isSettled }.map(\.description)
         return (held + counts + changes + publishers + closing + own).joined(separator: ", ")
     }
-    var unsettledGroup: GroupID? { users.first { !$0.isSettled }?.queue.group }
+    var unsettledGroup: GroupID? { workloads.first { !$0.isSettled }?.queue.group }
     var isIdle: Bool {
-        users.allSatisfy(\.isIdle) && connections.allSatisfy(\.socket.hasReadAll)
+        workloads.allSatisfy(\.isIdle) && connections.allSatisfy(\.socket.hasReadAll)
             && connectionClients.allSatisfy(\.socket.hasReadAll)
     }
 
-    func forget(_ user: QueueWorkload) { users.removeAll { $0 === user } }
+    func forget(_ workload: QueueWorkload) { workloads.removeAll { $0 === workload } }
     func forget(_ mover: QueueMover) { movers.removeAll { $0 === mover } }
 
     private var isServing: Bool { process.isAnnounced && process.broker.oldestTopology.user("guest") != nil }
@@ -120,7 +120,7 @@ final class ClientPool {
     private var queues: [QueueRecord] {
         // Some queues are reserved for other workloads, most of them only until the final phase.
         process.broker.oldestTopology.queues(vhost: "/").filter {
-            $0.name != ClientPool.passing && $0.type != .stream && !LinkRoute.isQueue($0.name)
+            $0.name != ClientPool.temporaryQueue && $0.type != .stream && !LinkRoute.isQueue($0.name)
                 && !LeasedQueues.contains($0)
                 && !TransactionWorkload.reserves($0.name, isDraining: simulation.isDraining)
                 && (simulation.isDraining || !FreshQueues.contains($0) && $0.name != PolicyRounds.queue)
@@ -133,13 +133,13 @@ final class ClientPool {
         guard let queue = random.element(of: queues) else { return }
         simulation.countOperation()
         if simulation.plan.isMoved(queue.name) { move(queue) }
-        let present = users.filter { $0.isOpen && $0.queue.group == queue.group }
-        if present.count < usersPerQueue {
+        let present = workloads.filter { $0.isOpen && $0.queue.group == queue.group }
+        if present.count < workloadsPerQueue {
             open(queue)
         } else if random.next(below: 1_000) < simulation.plan.reads {
             readCounts(of: queue)
         } else {
-            present[Int(random.next(below: UInt64(present.count)))].operate()
+            random.pick(from: present).operate()
         }
     }
 
@@ -148,9 +148,9 @@ final class ClientPool {
         let client =
             speaksSTOMP ? openSTOMPClient() : choosesAMQP10(for: queue) ? openAMQP10Client(queue) : openAMQPClient()
         guard let client else { return nil }
-        let user = QueueWorkload(self, client, queue)
-        users.append(user)
-        return user
+        let workload = QueueWorkload(self, client, queue)
+        workloads.append(workload)
+        return workload
     }
 
     private func openAMQPClient() -> (any SimulatedClient)? { openChannel().map { SimulatedAMQPClient($0) } }
@@ -180,7 +180,7 @@ final class ClientPool {
     }
 
     private func move(_ queue: QueueRecord) {
-        guard !movers.contains(where: \.isOpen), let target = process.broker.oldestTopology.queue("q1", vhost: "/"),
+        guard !movers.contains(where: \.isOpen), let target = process.broker.oldestTopology.queue("q1"),
             let channel = openChannel()
         else { return }
         movers.append(QueueMover(self, channel, from: queue, to: target))
@@ -203,7 +203,7 @@ final class ClientPool {
                 move(queue)
                 continue
             }
-            let present = users.first { $0.isOpen && $0.queue.group == queue.group }
+            let present = workloads.first { $0.isOpen && $0.queue.group == queue.group }
             (present ?? open(queue))?.drain()
         }
     }
@@ -224,39 +224,39 @@ final class ClientPool {
         if simulation.options.hasWorkQueues && !process.broker.oldestTopology.isEnabled(.workQueues) { return }
         if simulation.options.hasSingleMessages && !process.broker.oldestTopology.isEnabled(.singleMessages) { return }
         if plan.hasDeadLetters {
-            guard topology.queue(QueueProfile.letters, vhost: "/") != nil,
-                !topology.bindings(source: QueueProfile.letters, vhost: "/").isEmpty
-            else { return declareLetters(adminChannel) }
+            guard topology.queue(QueueProfile.deadLetters) != nil,
+                !topology.bindings(source: QueueProfile.deadLetters, vhost: "/").isEmpty
+            else { return declareDeadLetterQueue(adminChannel) }
         }
         for number in 1...plan.queues {
             let name = "q\(number)"
-            guard topology.queue(name, vhost: "/") == nil else { continue }
+            guard topology.queue(name) == nil else { continue }
             if number == plan.queues && number > 1 && !simulation.isHalfway { continue }
             declare(name, plan.profile(of: name).arguments, adminChannel)
         }
-        if plan.policies != nil && topology.queue(PolicyRounds.queue, vhost: "/") == nil {
+        if plan.policies != nil && topology.queue(PolicyRounds.queue) == nil {
             declare(PolicyRounds.queue, QueueProfile.plain.arguments, adminChannel)
         }
-        if plan.hasPair && !isPairBound && topology.queue("q2", vhost: "/") != nil { bindPair(adminChannel) }
+        if plan.hasPair && !isPairBound && topology.queue("q2") != nil { bindPair(adminChannel) }
         guard simulation.hasFaults, simulation.options.scenario == nil, random.oneIn(20) else { return }
         // One queue is declared and deleted repeatedly, so that Raft groups are created and removed under faults.
-        if topology.queue(ClientPool.passing, vhost: "/") != nil {
-            adminChannel.ask(.queueDelete(QueueDelete(queue: ClientPool.passing))) { _ in }
+        if topology.queue(ClientPool.temporaryQueue) != nil {
+            adminChannel.ask(.queueDelete(QueueDelete(queue: ClientPool.temporaryQueue)))
         } else if process.shard.topologyApplied.rawValue % 2 == 0 {
-            declare(ClientPool.passing, [:], adminChannel)
+            declare(ClientPool.temporaryQueue, [:], adminChannel)
         } else {
             // A transient queue has a replica on this node only.
-            adminChannel.ask(.queueDeclare(QueueDeclare(queue: ClientPool.passing, autoDelete: true))) { _ in }
+            adminChannel.ask(.queueDeclare(QueueDeclare(queue: ClientPool.temporaryQueue, autoDelete: true)))
         }
         simulation.countOperation()
     }
 
     /// Declares the dead-letter exchange and its queue, before any queue that uses them.
-    private func declareLetters(_ adminChannel: SimulatedChannel) {
-        let name = QueueProfile.letters
-        adminChannel.ask(.exchangeDeclare(ExchangeDeclare(exchange: name, type: "fanout", durable: true))) { _ in }
+    private func declareDeadLetterQueue(_ adminChannel: SimulatedChannel) {
+        let name = QueueProfile.deadLetters
+        adminChannel.ask(.exchangeDeclare(ExchangeDeclare(exchange: name, type: "fanout", durable: true)))
         declare(name, QueueProfile.plain.arguments, adminChannel)
-        adminChannel.ask(.queueBind(QueueBind(queue: name, exchange: name))) { _ in }
+        adminChannel.ask(.queueBind(QueueBind(queue: name, exchange: name)))
     }
 
     /// Whether this node knows both bindings of `pair`. An unreachable node may route by outdated bindings.
@@ -264,9 +264,9 @@ final class ClientPool {
 
     private func bindPair(_ adminChannel: SimulatedChannel) {
         let name = ClientPool.pair
-        adminChannel.ask(.exchangeDeclare(ExchangeDeclare(exchange: name, type: "fanout", durable: true))) { _ in }
-        adminChannel.ask(.queueBind(QueueBind(queue: "q1", exchange: name))) { _ in }
-        adminChannel.ask(.queueBind(QueueBind(queue: "q2", exchange: name))) { _ in }
+        adminChannel.ask(.exchangeDeclare(ExchangeDeclare(exchange: name, type: "fanout", durable: true)))
+        adminChannel.ask(.queueBind(QueueBind(queue: "q1", exchange: name)))
+        adminChannel.ask(.queueBind(QueueBind(queue: "q2", exchange: name)))
     }
 
     private func declare(_ name: String, _ arguments: FieldTable, _ adminChannel: SimulatedChannel) {
@@ -274,7 +274,7 @@ final class ClientPool {
         if let replicas = simulation.plan.replicaCount(of: name) {
             arguments["x-quorum-initial-group-size"] = .int64(Int64(replicas))
         }
-        adminChannel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments))) { _ in }
+        adminChannel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments)))
         simulation.countOperation()
     }
 }

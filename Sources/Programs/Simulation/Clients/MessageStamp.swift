@@ -33,6 +33,11 @@ struct MessageStamp: Hashable {
 }
 
 extension MessageStamp {
+    init?(_ body: Bytes) {
+        guard let stamp = body.withUnsafeBytes({ MessageStamp($0) }) else { return nil }
+        self = stamp
+    }
+
     /// Fails if the body was not produced by `write`, or was altered.
     init?(_ body: UnsafeRawBufferPointer) {
         guard body.count >= MessageStamp.size else { return nil }

@@ -15,7 +15,7 @@ final class SimulatedAMQPClient: SimulatedClient {
     init(_ channel: SimulatedChannel) {
         self.channel = channel
         channel.onMethod = { [self] in receive($0) }
-        channel.ask(.confirmSelect(ConfirmSelect())) { _ in }
+        channel.ask(.confirmSelect(ConfirmSelect()))
     }
 
     var isOpen: Bool { channel.isOpen }
@@ -47,16 +47,16 @@ final class SimulatedAMQPClient: SimulatedClient {
 
     func subscribe(_ consumer: SimulatedConsumer, to queue: String) {
         if consumer.isAutoAck { autoAckConsumers.insert(consumer.tag) }
-        channel.ask(.basicQos(BasicQos(prefetchCount: UInt16(consumer.prefetch)))) { _ in }
+        channel.ask(.basicQos(BasicQos(prefetchCount: UInt16(consumer.prefetch))))
         let arguments: FieldTable = consumer.hasPriority ? ["x-priority": .int32(1)] : [:]
         let consume = BasicConsume(
             queue: queue, consumerTag: consumer.tag, noAck: consumer.isAutoAck, exclusive: consumer.isExclusive,
             arguments: arguments)
-        channel.ask(.basicConsume(consume)) { _ in }
+        channel.ask(.basicConsume(consume))
     }
 
     func unsubscribe(_ consumer: SimulatedConsumer) {
-        channel.ask(.basicCancel(BasicCancel(consumerTag: consumer.tag))) { _ in }
+        channel.ask(.basicCancel(BasicCancel(consumerTag: consumer.tag)))
     }
 
     func settle(_ tag: UInt64, as settlement: ClientSettlement, isCumulative: Bool) -> [UInt64] {
@@ -79,30 +79,30 @@ final class SimulatedAMQPClient: SimulatedClient {
 
     /// Asks for one message. `received` is not called if the queue is empty.
     func get(from queue: String, isAutoAck: Bool, _ received: @escaping (IncomingMessage) -> Void) {
-        channel.ask(.basicGet(BasicGet(queue: queue, noAck: isAutoAck))) { [self] heard in
-            guard case .basicGetOk(let get) = heard.method else { return }
+        channel.ask(.basicGet(BasicGet(queue: queue, noAck: isAutoAck))) { [self] incoming in
+            guard case .basicGetOk(let get) = incoming.method else { return }
             if !isAutoAck { unsettled.append(get.deliveryTag) }
-            received(IncomingMessage(tag: get.deliveryTag, isRedelivered: get.redelivered, body: heard.body))
+            received(IncomingMessage(tag: get.deliveryTag, isRedelivered: get.redelivered, body: incoming.body))
         }
     }
 
     func setChannelPrefetch(_ count: Int) {
-        channel.ask(.basicQos(BasicQos(prefetchCount: UInt16(count), global: true))) { _ in }
+        channel.ask(.basicQos(BasicQos(prefetchCount: UInt16(count), global: true)))
     }
 
-    func purge(_ queue: String) { channel.ask(.queuePurge(QueuePurge(queue: queue))) { _ in } }
+    func purge(_ queue: String) { channel.ask(.queuePurge(QueuePurge(queue: queue))) }
 
     // MARK: Receiving
 
-    private func receive(_ heard: ReceivedMethod) {
-        switch heard.method {
+    private func receive(_ incoming: ReceivedMethod) {
+        switch incoming.method {
         case .basicAck(let ack): answer(ack.deliveryTag, multiple: ack.multiple, isStored: true)
         case .basicNack(let nack): answer(nack.deliveryTag, multiple: nack.multiple, isStored: false)
         case .basicReturn: onEvent(.returned)
         case .basicDeliver(let deliver):
             if !autoAckConsumers.contains(deliver.consumerTag) { unsettled.append(deliver.deliveryTag) }
             let message = IncomingMessage(
-                tag: deliver.deliveryTag, isRedelivered: deliver.redelivered, body: heard.body)
+                tag: deliver.deliveryTag, isRedelivered: deliver.redelivered, body: incoming.body)
             onEvent(.delivered(message, consumer: deliver.consumerTag))
         case .basicCancel(let cancel): onEvent(.cancelled(consumer: cancel.consumerTag))
         case .channelClose(let close):

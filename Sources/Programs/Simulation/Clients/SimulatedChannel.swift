@@ -17,7 +17,7 @@ final class SimulatedChannel {
     /// The unanswered requests, in order.
     private var requests = Ring<(asked: Method, answer: (ReceivedMethod) -> Void)>()
     /// The method whose content frames are still arriving, and the size of its body.
-    private var pending: (heard: ReceivedMethod, size: Int)?
+    private var pending: (incoming: ReceivedMethod, size: Int)?
     private var body = ByteWriter()
     /// Whether a publisher other than a `QueueWorkload` is waiting for confirms.
     var isAwaitingConfirms = false
@@ -39,7 +39,7 @@ final class SimulatedChannel {
     }
 
     /// Sends a request. `answer` is never called if the channel ends first.
-    func ask(_ method: Method, _ answer: @escaping (ReceivedMethod) -> Void) {
+    func ask(_ method: Method, _ answer: @escaping (ReceivedMethod) -> Void = { _ in }) {
         guard isOpen else { return }
         requests.append((method, answer))
         send(method)
@@ -47,6 +47,11 @@ final class SimulatedChannel {
 
     func publish(_ publish: BasicPublish, _ properties: BasicProperties, _ body: UnsafeRawBufferPointer) {
         if isOpen { connection.publish(publish, properties, body, channel: number) }
+    }
+
+    /// Publishes a message without properties, whose body is only the stamp.
+    func publish(_ method: BasicPublish, _ stamp: MessageStamp) {
+        stamp.body(count: MessageStamp.size).withUnsafeBytes { publish(method, BasicProperties(), $0) }
     }
 
     /// Closes the channel gracefully. Everything that the broker sends before `close-ok` is still received.
@@ -73,8 +78,8 @@ final class SimulatedChannel {
         case .header:
             let header = try ContentHeader(payload: payload)
             let properties = try BasicProperties(decoding: header.properties)
-            pending?.heard.headers = properties.headers
-            pending?.heard.replyTo = properties.replyTo
+            pending?.incoming.headers = properties.headers
+            pending?.incoming.replyTo = properties.replyTo
             pending?.size = Int(header.bodySize)
             finishContent()
         case .body:
@@ -85,28 +90,28 @@ final class SimulatedChannel {
     }
 
     private func finishContent() {
-        guard var heard = pending?.heard, body.count == pending?.size else { return }
+        guard var incoming = pending?.incoming, body.count == pending?.size else { return }
         pending = nil
-        heard.body = body.take()
-        report(heard)
+        incoming.body = body.take()
+        report(incoming)
     }
 
-    private func receive(_ heard: ReceivedMethod) {
-        switch heard.method {
-        case .basicDeliver, .basicGetOk, .basicReturn: pending = (heard, -1)
+    private func receive(_ incoming: ReceivedMethod) {
+        switch incoming.method {
+        case .basicDeliver, .basicGetOk, .basicReturn: pending = (incoming, -1)
         case .channelClose:
             let handler = onMethod
             send(.channelCloseOk(ChannelCloseOk()))
             end()
-            handler(heard)
-        default: report(heard)
+            handler(incoming)
+        default: report(incoming)
         }
     }
 
-    private func report(_ heard: ReceivedMethod) {
-        switch heard.method {
-        case .basicDeliver, .basicReturn, .basicAck, .basicNack, .basicCancel: onMethod(heard)
-        default: requests.popFirst()?.answer(heard)
+    private func report(_ incoming: ReceivedMethod) {
+        switch incoming.method {
+        case .basicDeliver, .basicReturn, .basicAck, .basicNack, .basicCancel: onMethod(incoming)
+        default: requests.popFirst()?.answer(incoming)
         }
     }
 }

@@ -51,7 +51,7 @@ final class SimulatedConnection {
         lastChannel += 1
         let channel = SimulatedChannel(self, number: lastChannel)
         channels.append(channel)
-        channel.ask(.channelOpen(ChannelOpen())) { _ in }
+        channel.ask(.channelOpen(ChannelOpen()))
         return channel
     }
 

@@ -169,7 +169,7 @@ final class SimulatedSTOMPClient: SimulatedConnectionClient {
         body.withUnsafeBytes { writer.writeSTOMPBody($0) }
         // A line feed between frames is a heart-beat.
         if random.oneIn(4) { writer.write(UInt8(10)) }
-        socket.sendInPieces(writer.take().toArray()) { [weak self] in self?.random.next(below: $0) ?? 0 }
+        socket.sendInChunks(writer.take().toArray()) { [weak self] in self?.random.next(below: $0) ?? 0 }
     }
 
     // MARK: Receiving

@@ -62,7 +62,7 @@ final class SimulatedSocket: ConnectionTransport {
     /// Passes on some of the bytes now, and the rest a moment later.
     ///
     /// - Parameter random: returns a number below its argument.
-    func sendInPieces(_ bytes: [UInt8], random: @escaping (UInt64) -> UInt64) {
+    func sendInChunks(_ bytes: [UInt8], random: @escaping (UInt64) -> UInt64) {
         let isTransmitting = !unsent.isEmpty
         unsent += bytes
         if !isTransmitting && !unsent.isEmpty { transmit(random) }

@@ -49,7 +49,7 @@ final class VirtualDisk: Disk, @unchecked Sendable {
     }
 
     func create(_ name: String) throws(DiskFailure) -> File {
-        try draw("create")
+        try countChange("create")
         guard names[name] == nil else { throw .system(errno: 17, operation: "create", file: name) }
         guard space > 0 else { throw .noSpace }
         files.append(VirtualFile())
@@ -84,8 +84,8 @@ final class VirtualDisk: Disk, @unchecked Sendable {
     func write(_ file: File, at offset: Int, _ parts: [Bytes]) throws(DiskFailure) {
         let count = parts.reduce(0) { $0 + $1.count }
         guard count > 0 else { return }
-        try draw("write")
-        if skipsEqualWrites, shows(file, at: offset, parts) { return }
+        try countChange("write")
+        if skipsEqualWrites, matchesCache(file, at: offset, parts) { return }
         guard offset + count - files[file.number].bytes.count <= space else {
             // What fits is written, as a file system does it.
             let fitting = files[file.number].bytes.count + space - offset
@@ -110,7 +110,7 @@ final class VirtualDisk: Disk, @unchecked Sendable {
     }
 
     func sync(_ file: File) throws(DiskFailure) {
-        try draw("fdatasync")
+        try countChange("fdatasync")
         guard !failsNextSync else {
             failsNextSync = false
             failedSyncs += 1
@@ -123,20 +123,20 @@ final class VirtualDisk: Disk, @unchecked Sendable {
     func close(_ file: File) {}
 
     func rename(_ name: String, to newName: String) throws(DiskFailure) {
-        try draw("rename")
+        try countChange("rename")
         guard names[name] != nil else { throw .notFound(name) }
         change(.renamed(name, newName))
     }
 
     func exchange(_ name: String, _ other: String) throws(DiskFailure) {
-        try draw("rename")
+        try countChange("rename")
         guard names[name] != nil else { throw .notFound(name) }
         guard names[other] != nil else { throw .notFound(other) }
         change(.exchanged(name, other))
     }
 
     func link(_ name: String, as newName: String) throws(DiskFailure) {
-        try draw("link")
+        try countChange("link")
         guard names[newName] == nil else { throw .system(errno: 17, operation: "link", file: newName) }
         guard space > 0 else { throw .noSpace }
         change(.created(newName, try open(name).number))
@@ -148,20 +148,20 @@ final class VirtualDisk: Disk, @unchecked Sendable {
     }
 
     func remove(_ name: String) throws(DiskFailure) {
-        try draw("unlink")
+        try countChange("unlink")
         guard names[name] != nil else { throw .notFound(name) }
         change(.removed(name))
     }
 
     func syncDirectory() throws(DiskFailure) {
-        try draw("fsync")
+        try countChange("fsync")
         if skipsDirectorySyncs { return }
         durableNames = names
         changes = []
     }
 
     /// Counts a change towards the planned power failure, and throws once power is off.
-    private func draw(_ operation: String) throws(DiskFailure) {
+    private func countChange(_ operation: String) throws(DiskFailure) {
         if changesLeft == 0 && !isOff {
             isOff = true
             onPowerLoss()
@@ -192,7 +192,7 @@ final class VirtualDisk: Disk, @unchecked Sendable {
         return max(0, capacity - Set(names.values).reduce(0) { $0 + files[$1].bytes.count })
     }
 
-    private func shows(_ file: File, at offset: Int, _ parts: [Bytes]) -> Bool {
+    private func matchesCache(_ file: File, at offset: Int, _ parts: [Bytes]) -> Bool {
         var position = offset
         for part in parts {
             let range = position..<position + part.count
@@ -274,7 +274,7 @@ final class VirtualDisk: Disk, @unchecked Sendable {
     }
 
     /// Overwrites bytes in the page cache and on the medium, without growing the file.
-    func impose(_ bytes: [UInt8], on file: File, at offset: Int, except spared: Range<Int>? = nil) {
+    func overwrite(_ bytes: [UInt8], on file: File, at offset: Int, except spared: Range<Int>? = nil) {
         for (position, byte) in zip(offset..., bytes) where position < files[file.number].bytes.count {
             if spared?.contains(position) ?? false { continue }
             files[file.number].bytes[position] = byte

@@ -113,8 +113,8 @@ final class VirtualNetwork {
             case 0: break
             case 1:
                 forward(item.payload, to: end, shard: shard, over: link)
-                straggle(item.payload, to: end, shard: shard, over: link)
-            default: straggle(item.payload, to: end, shard: shard, over: link)
+                deliverLate(item.payload, to: end, shard: shard, over: link)
+            default: deliverLate(item.payload, to: end, shard: shard, over: link)
             }
         }
     }
@@ -161,7 +161,7 @@ final class VirtualNetwork {
     }
 
     /// Delivers a message late and out of order.
-    private func straggle(_ payload: Bytes, to end: Int, shard: Int, over link: VirtualPeerLink) {
+    private func deliverLate(_ payload: Bytes, to end: Int, shard: Int, over link: VirtualPeerLink) {
         guard !link.dropped.contains(link.connection(of: shard)) else { return }
         let wait = Interval(nanoseconds: random.next(below: random.oneIn(4) ? 400_000_000 : 10_000_000))
         link.ends[end].loop(after: wait) { [unowned self] in deliver(payload, end: end, shard: shard, over: link) }
@@ -183,9 +183,9 @@ final class VirtualNetwork {
 
     func reset(_ a: NodeID, _ b: NodeID) {
         guard let link = peerLinks[pair(a, b)], !link.isBroken else { return }
-        let isSuspect = random.oneIn(2)
+        let isReset = random.oneIn(2)
         abandon(link)
-        for end in 0...1 { notify(link, end, isReset: isSuspect) }
+        for end in 0...1 { notify(link, end, isReset: isReset) }
     }
 
     /// Silently drops all further packets of a shard's connection, like a firewall that has lost its state.
@@ -236,31 +236,33 @@ final class VirtualNetwork {
 
     private func notify(_ link: VirtualPeerLink, _ end: Int, isReset: Bool) {
         let process = link.ends[end]
-        let far = link.ends[1 - end]
-        guard !isCut(far.node, process.node) else {
+        let remote = link.ends[1 - end]
+        guard !isCut(remote.node, process.node) else {
             // After the partition, a retransmission is answered with a reset.
             simulation.scheduler.after(.milliseconds(200)) { [unowned self] in
                 if process.isAlive && !link.isClosed[end] { notify(link, end, isReset: isReset) }
             }
             return
         }
-        let wait = delay(far.node, process.node) + Interval(nanoseconds: random.next(below: 3_000_000))
+        let wait = delay(remote.node, process.node) + Interval(nanoseconds: random.next(below: 3_000_000))
         let time = max(simulation.now + wait, link.deliversLeftovers[end] ? link.lastArrival[end] : .zero)
         process.loop(at: time) {
-            if isReset && link.isUp[end] && !link.isClosed[end] { process.peerReset(far.node, far.shard.incarnation) }
+            if isReset && link.isUp[end] && !link.isClosed[end] {
+                process.peerReset(remote.node, remote.shard.incarnation)
+            }
             process.peerLinkDown(link)
         }
     }
 
     /// Handles a crash. The kernel closes the process's connections, unless the machine has lost power.
-    func lost(_ process: SimulatedProcess, isMachine: Bool) {
+    func lost(_ process: SimulatedProcess, isPowerLoss: Bool) {
         for other in 1...UInt16(size) where NodeID(other) != process.node {
             guard let link = peerLinks[pair(process.node, NodeID(other))], link.ends.contains(where: { $0 === process })
             else { continue }
             if !link.isBroken { abandon(link) }
             let end = 1 - link.end(of: process)
             link.isClosed[1 - end] = true
-            if !isMachine { notify(link, end, isReset: true) }
+            if !isPowerLoss { notify(link, end, isReset: true) }
         }
     }
 
@@ -279,7 +281,7 @@ final class VirtualNetwork {
     }
 
     /// Whether two nodes have been connected since `start`, without a network fault between them.
-    func isCalm(_ a: NodeID, _ b: NodeID, since start: Instant) -> Bool {
+    func isStable(_ a: NodeID, _ b: NodeID, since start: Instant) -> Bool {
         guard let link = peerLinks[pair(a, b)], link.isUsable, link.isUp[0], link.isUp[1], !isCut(a, b), !isCut(b, a),
             slowness[pairIndex(a, b)] == 1, slowness[pairIndex(b, a)] == 1
         else { return false }

@@ -9,7 +9,7 @@ struct Volume {
     var store: StoreID?
     /// The incarnation of the last start on this disk.
     var incarnation = Incarnation(0)
-    var isSuspect = false
+    var wasDamaged = false
     /// Whether the log has lost records that cannot be identified.
     var hasLostRecords = false
     /// The identity files (`store`) in which one of the two copies is damaged.

@@ -14,9 +14,9 @@ final class WallClocks {
     /// How far each node's clock is ahead of the slowest possible clock.
     private var skews: [UInt64]
     /// The previous skews of clocks that were recently set back.
-    private var remembered: [(node: NodeID, skew: UInt64)] = []
+    private var previousSkews: [(node: NodeID, skew: UInt64)] = []
     /// The largest skew that two clocks, or one trusted clock, have had. No entry's timestamp may exceed it.
-    private var soundSkew: UInt64 = 0
+    private var trustedSkew: UInt64 = 0
 
     init(_ scheduler: Scheduler, nodes: Int, random: inout SeededRandom) {
         self.scheduler = scheduler
@@ -31,7 +31,7 @@ final class WallClocks {
     /// The latest time that an entry can have.
     var latestTime: WallTime {
         let time = Self.epoch + scheduler.now.nanoseconds / 1_000_000 + UInt64(ClusterClock.agreement)
-        return WallTime(milliseconds: soundSkew == .max ? .max : time + soundSkew + 50)
+        return WallTime(milliseconds: trustedSkew == .max ? .max : time + trustedSkew + 50)
     }
 
     /// Sets a node's wall clock to `milliseconds` ahead of the slowest possible clock.
@@ -41,16 +41,18 @@ final class WallClocks {
         noteSkews()
         guard milliseconds < before else { return }
         // Peers use the clock's previous time until they hear of the change.
-        remembered.append((node, before))
-        scheduler.after(.seconds(2)) { [unowned self] in remembered.removeFirst() }
+        previousSkews.append((node, before))
+        scheduler.after(.seconds(2)) { [unowned self] in previousSkews.removeFirst() }
     }
 
     /// Allows timestamps from this node's clock, which a leader uses when it knows no peer's time.
-    func trustClock(of node: NodeID) { soundSkew = max(soundSkew, skews[Int(node.rawValue) - 1]) }
+    func trustClock(of node: NodeID) { trustedSkew = max(trustedSkew, skews[Int(node.rawValue) - 1]) }
 
     private func noteSkews() {
-        var said = skews
-        for (node, skew) in remembered { said[Int(node.rawValue) - 1] = max(said[Int(node.rawValue) - 1], skew) }
-        soundSkew = max(soundSkew, said.sorted().dropLast().last ?? .max)
+        var reported = skews
+        for (node, skew) in previousSkews {
+            reported[Int(node.rawValue) - 1] = max(reported[Int(node.rawValue) - 1], skew)
+        }
+        trustedSkew = max(trustedSkew, reported.sorted().dropLast().last ?? .max)
     }
 }

@@ -16,59 +16,59 @@ final class DirectoryFaults: SimulationComponent {
 
     unowned let simulation: Simulation
     /// The unmounted disk of each node that has two.
-    private(set) var away: [NodeID: Volume] = [:]
+    private(set) var unmounted: [NodeID: Volume] = [:]
     var copies: [NodeID: OldCopy] = [:]
     /// The nodes that run on a rolled-back disk and have not been refused or admitted since.
-    var outdated: Set<NodeID> = []
+    var undetected: Set<NodeID> = []
     /// The data directories that were ever rolled back.
-    var putBack: Set<StoreID> = []
+    var rolledBack: Set<StoreID> = []
     /// The node whose unmounted disk must return, because another node's disk was lost meanwhile.
-    private var owed: NodeID?
+    private var mustReturn: NodeID?
     /// The only node that saw a restored directory's later writes, after the other nodes have continued without it.
-    var stranded: NodeID?
+    var strandedWitness: NodeID?
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
     /// Whether no rollback is unresolved, and no unmounted disk must return.
-    var isSettled: Bool { outdated.isEmpty && owed == nil && stranded == nil }
-    var volumes: [Volume] { away.keys.sorted().compactMap { away[$0] } }
+    var isSettled: Bool { undetected.isEmpty && mustReturn == nil && strandedWitness == nil }
+    var volumes: [Volume] { unmounted.keys.sorted().compactMap { unmounted[$0] } }
 
     func forget(_ node: NodeID) {
-        away[node] = nil
+        unmounted[node] = nil
         copies[node] = nil
     }
 
     func begin() {
-        faults.chain(plan.disks.away) { [unowned self] in
-            if away[faults.damagedNode] == nil { takeDiskAway() } else { exchangeDisks(of: faults.damagedNode) }
+        faults.every(plan.disks.away) { [unowned self] in
+            if unmounted[faults.damagedNode] == nil { unmountDisk() } else { exchangeDisks(of: faults.damagedNode) }
         }
-        faults.chain(plan.disks.copies) { [unowned self] in
+        faults.every(plan.disks.copies) { [unowned self] in
             if copies[faults.damagedNode] == nil { copyDisk(of: faults.damagedNode) } else { rollBack() }
         }
-        faults.chain(plan.disks.unwitnessedCopies) { [unowned self] in
+        faults.every(plan.disks.unwitnessedCopies) { [unowned self] in
             UnwitnessedRollback(simulation: simulation).begin()
         }
-        faults.chain(plan.wrongNodeID) { [unowned self] in startUnderAnotherNumber(anyNode) }
+        faults.every(plan.wrongNodeID) { [unowned self] in startWithWrongNodeID(anyNode) }
     }
 
-    private var knowsStores: Bool { topology.isEnabled(.returningStores) }
+    private var tracksDirectories: Bool { topology.isEnabled(.returningStores) }
 
     /// Sets a node's clock back for a while, like that of a replacement machine.
     func slowClock(of node: NodeID) {
         simulation.clocks.skew(node, to: random.next(below: WallClocks.slowness))
-        scheduler.after(some(.milliseconds(200), .seconds(20))) { [unowned self] in
+        scheduler.after(randomTime(.milliseconds(200), .seconds(20))) { [unowned self] in
             simulation.clocks.skew(node, to: WallClocks.slowness + random.next(below: 5_000))
         }
     }
 
     func replaceDisk(of node: NodeID) {
-        simulation.crash(node, isMachine: true)
+        simulation.crash(node, isPowerLoss: true)
         simulation.trace.note(node, "loses its disk", 0, 0)
-        let old = simulation.exchange(Volume(), on: node)
-        simulation.count(old.disk)
+        let old = simulation.swapDisk(Volume(), on: node)
+        simulation.countErrors(old.disk)
         forget(node)
         if let store = old.store { simulation.raftChecker.lost(store) }
-        forgetOutdated()
+        replaceUndetectedDisks()
         if plan.clocks.mayBeSlow && random.oneIn(2) { slowClock(of: node) }
         simulation.coverage.add(.diskLoss)
     }
@@ -76,17 +76,17 @@ final class DirectoryFaults: SimulationComponent {
     // MARK: Unmounted disks
 
     /// Unmounts the damaged node's disk, and starts the node on an empty one. Another node may pause meanwhile.
-    private func takeDiskAway() {
+    private func unmountDisk() {
         let node = faults.damagedNode
-        guard knowsStores, simulation.lostNode == nil, isSettled, simulation.volume(of: node).store != nil,
+        guard tracksDirectories, simulation.lostNode == nil, isSettled, simulation.volume(of: node).store != nil,
             health.canSpare([node])
         else {
             return
         }
-        if random.oneIn(2) { process(anyNode)?.pause(for: some(.milliseconds(100), .seconds(2))) }
-        simulation.crash(node, isMachine: true)
+        if random.oneIn(2) { process(anyNode)?.pause(for: randomTime(.milliseconds(100), .seconds(2))) }
+        simulation.crash(node, isPowerLoss: true)
         simulation.trace.note(node, "disk away", 0, 0)
-        away[node] = simulation.exchange(Volume(), on: node)
+        unmounted[node] = simulation.swapDisk(Volume(), on: node)
         if plan.clocks.mayBeSlow && random.oneIn(2) { slowClock(of: node) }
         simulation.coverage.add(.diskAway)
         simulation.start(node)
@@ -94,46 +94,44 @@ final class DirectoryFaults: SimulationComponent {
 
     /// Swaps a node's mounted disk with its unmounted one.
     private func exchangeDisks(of node: NodeID) {
-        guard let other = away.removeValue(forKey: node) else { return }
-        simulation.crash(node, isMachine: true)
+        guard let other = unmounted.removeValue(forKey: node) else { return }
+        simulation.crash(node, isPowerLoss: true)
         simulation.trace.note(node, "disk back", 0, 0)
-        away[node] = simulation.exchange(other, on: node)
+        unmounted[node] = simulation.swapDisk(other, on: node)
         simulation.coverage.add(.diskReturn)
         simulation.start(node)
     }
 
     /// Called when the metadata leader has replaced a node's data directory. If the old one is only unmounted, another
     /// node's disk may now be destroyed, so that the unmounted disk is needed for a majority and must return.
-    func storeReplaced(of node: NodeID) {
+    func directoryReplaced(of node: NodeID) {
         guard plan.disks.losesAnother, hasFaults, now + .seconds(6) < simulation.end, isSettled,
-            let old = away[node], !old.isSuspect
+            let old = unmounted[node], !old.wasDamaged
         else { return }
         scheduler.after(.zero) { [unowned self] in
-            guard let store = old.store, let other = pick(nodes.filter { isDispensable($0, node, on: store) }) else {
-                return
-            }
-            simulation.crash(other, isMachine: false)
+            guard let store = old.store, let other = pick(nodes.filter { mayLose($0, node, on: store) }) else { return }
+            simulation.crash(other, isPowerLoss: false)
             simulation.keptDown.insert(other)
             // Until all nodes have noticed the crash, a leader may still remove the unmounted member.
             simulation.wait(for: .seconds(1)) { [unowned self] in
                 !processes.contains { $0.shard.isUp(other) }
             } then: { [unowned self] isNoticed in
                 simulation.keptDown.remove(other)
-                guard isNoticed, isDispensable(other, node, on: store) else { return }
+                guard isNoticed, mayLose(other, node, on: store) else { return }
                 replaceDisk(of: other)
                 faults.damagedNode = other
-                owed = node
+                mustReturn = node
                 // Every vote is needed now, and a crash during a snapshot transfer would suspend one.
                 faults.pausedUntil = now + .seconds(4)
                 simulation.coverage.add(.secondLoss)
-                scheduler.after(some(.milliseconds(10), .seconds(2))) { [unowned self] in returnOwedDisk() }
+                scheduler.after(randomTime(.milliseconds(10), .seconds(2))) { [unowned self] in returnNeededDisk() }
             }
         }
     }
 
     /// Whether the disk of `lost` may be destroyed while the directory `store` of `node` is unmounted.
-    private func isDispensable(_ lost: NodeID, _ node: NodeID, on store: StoreID) -> Bool {
-        hasFaults && isSettled && lost != node && away[node]?.store == store
+    private func mayLose(_ lost: NodeID, _ node: NodeID, on store: StoreID) -> Bool {
+        hasFaults && isSettled && lost != node && unmounted[node]?.store == store
             && isMajorityLeft(without: lost, node, on: store)
     }
 
@@ -160,9 +158,9 @@ final class DirectoryFaults: SimulationComponent {
         }
     }
 
-    func returnOwedDisk() {
-        guard let node = owed else { return }
-        owed = nil
+    func returnNeededDisk() {
+        guard let node = mustReturn else { return }
+        mustReturn = nil
         exchangeDisks(of: node)
     }
 
@@ -170,14 +168,16 @@ final class DirectoryFaults: SimulationComponent {
     func mountMissedDisks() {
         for _ in 1...4 {
             simulation.advance(to: now + .seconds(4))
-            guard simulation.failure == nil, let node = away.keys.sorted().first(where: isDiskMissed) else { return }
+            guard simulation.failure == nil, let node = unmounted.keys.sorted().first(where: isDiskMissed) else {
+                return
+            }
             exchangeDisks(of: node)
         }
     }
 
     /// Whether a leaderless group has the node's unmounted disk as a member.
     private func isDiskMissed(of node: NodeID) -> Bool {
-        guard let store = away[node]?.store else { return false }
+        guard let store = unmounted[node]?.store else { return false }
         return cluster.expectedGroups.contains { group in
             cluster.leader(of: group) == nil
                 && processes.contains { process in
@@ -187,13 +187,13 @@ final class DirectoryFaults: SimulationComponent {
     }
 
     /// Restarts a node on its replacement directory after peers refused the old one permanently, as an operator would.
-    func giveUp(_ process: SimulatedProcess) {
+    func replaceRefused(_ process: SimulatedProcess) {
         let node = process.node
         simulation.raftChecker.checkRetirement(of: process.shard.store, at: node)
-        simulation.crash(node, isMachine: false)
+        simulation.crash(node, isPowerLoss: false)
         simulation.trace.note(node, "given up", 0, 0)
         simulation.coverage.add(.retiredStore)
-        simulation.count(simulation.exchange(away.removeValue(forKey: node) ?? Volume(), on: node).disk)
+        simulation.countErrors(simulation.swapDisk(unmounted.removeValue(forKey: node) ?? Volume(), on: node).disk)
         restart(node)
     }
 
@@ -205,7 +205,7 @@ final class DirectoryFaults: SimulationComponent {
 
     func copyDisk(of process: SimulatedProcess) {
         let node = process.node
-        guard knowsStores, !process.disk.isOff else { return }
+        guard tracksDirectories, !process.disk.isOff else { return }
         // One more log frame may be in flight, and end up in the copy.
         let mark = StoreMark(incarnation: process.shard.incarnation, frame: process.lastFrame + 1)
         copies[node] = OldCopy(volume: simulation.volume(of: node).snapshot(&random), mark: mark)
@@ -214,32 +214,32 @@ final class DirectoryFaults: SimulationComponent {
     /// Rolls a disk back to its older copy, and on five nodes sometimes a second one. The other nodes must be a
     /// majority with all entries, and must know of later writes to those disks.
     private func rollBack() {
-        var few = [faults.damagedNode]
+        var victims = [faults.damagedNode]
         if simulation.size > 3 && random.oneIn(2),
             let other = pick(copies.keys.sorted().filter { $0 != faults.damagedNode })
         {
-            few.append(other)
+            victims.append(other)
         } else if simulation.size > 3, let other = pick(nodes.filter { $0 != faults.damagedNode }) {
             copyDisk(of: other)
         }
-        guard simulation.lostNode == nil, isSettled, away.isEmpty, health.voteless == nil, health.canSpare(few),
-            few.allSatisfy({ isNoticed($0, among: few) })
+        guard simulation.lostNode == nil, isSettled, unmounted.isEmpty, health.missingVoter == nil,
+            health.canSpare(victims), victims.allSatisfy({ wouldBeDetected($0, among: victims) })
         else { return }
-        for node in few {
+        for node in victims {
             guard let copy = copies.removeValue(forKey: node) else { continue }
-            simulation.crash(node, isMachine: true)
+            simulation.crash(node, isPowerLoss: true)
             simulation.trace.note(node, "put back", copy.mark.frame, 0)
-            simulation.raftChecker.wentBack(copy.volume.store)
-            if let store = copy.volume.store { putBack.insert(store) }
-            simulation.count(simulation.exchange(copy.volume, on: node).disk)
+            simulation.raftChecker.noteRollback(copy.volume.store)
+            if let store = copy.volume.store { rolledBack.insert(store) }
+            simulation.countErrors(simulation.swapDisk(copy.volume, on: node).disk)
             simulation.coverage.add(.olderCopy)
         }
-        outdated = Set(few)
-        for node in few { simulation.start(node) }
+        undetected = Set(victims)
+        for node in victims { simulation.start(node) }
     }
 
     /// Whether all other nodes would refuse the node if it started on its older copy.
-    private func isNoticed(_ node: NodeID, among few: [NodeID]) -> Bool {
+    private func wouldBeDetected(_ node: NodeID, among victims: [NodeID]) -> Bool {
         guard let copy = copies[node], let store = copy.volume.store, store == simulation.volume(of: node).store else {
             copies[node] = nil
             return false
@@ -248,7 +248,7 @@ final class DirectoryFaults: SimulationComponent {
         guard let next = simulation.incarnations.unused(for: node) else { return false }
         let identity = PeerIdentity(node: node, store: store, incarnation: next)
         return nodes.allSatisfy { other in
-            guard !few.contains(other) else { return true }
+            guard !victims.contains(other) else { return true }
             process(other)?.driver.peers.noteFrames(of: identity)
             // The peer may restart before it meets the node, so its stored evidence must suffice too.
             var memory = StoreHighWaterMarks()
@@ -259,8 +259,8 @@ final class DirectoryFaults: SimulationComponent {
     }
 
     /// Replaces the rolled-back disks that no peer has refused yet. The evidence may be lost with a peer's disk.
-    private func forgetOutdated() {
-        while let node = outdated.min() {
+    private func replaceUndetectedDisks() {
+        while let node = undetected.min() {
             replaceDisk(of: node)
             restart(node)
         }
@@ -269,17 +269,17 @@ final class DirectoryFaults: SimulationComponent {
     /// Restarts a node on an empty data directory after peers refused its rolled-back one, as `NextStart` does.
     func setAside(_ process: SimulatedProcess) {
         let node = process.node
-        if stranded == node {
-            stranded = nil
+        if strandedWitness == node {
+            strandedWitness = nil
             simulation.coverage.add(.strandedWitness)
-        } else if !putBack.contains(process.shard.store) && !simulation.isSuspect(node) {
+        } else if !rolledBack.contains(process.shard.store) && !simulation.wasDamaged(node) {
             return fail("older copies", "\(node) has to set aside a directory that was never rolled back")
         }
-        simulation.crash(node, isMachine: false)
+        simulation.crash(node, isPowerLoss: false)
         simulation.trace.note(node, "sets aside", 0, 0)
         var next = Volume()
         next.leastIncarnation = Incarnation(process.shard.incarnation.rawValue + 1)
-        simulation.count(simulation.exchange(next, on: node).disk)
+        simulation.countErrors(simulation.swapDisk(next, on: node).disk)
         forget(node)
         simulation.raftChecker.lost(process.shard.store)
         simulation.coverage.add(.setAside)
@@ -289,7 +289,7 @@ final class DirectoryFaults: SimulationComponent {
     /// Restarts a node with an incarnation above the one that its peers know.
     func startAgain(_ process: SimulatedProcess, after known: Incarnation) {
         let node = process.node
-        simulation.crash(node, isMachine: false)
+        simulation.crash(node, isPowerLoss: false)
         let next = known.overtaken(using: &random)
         simulation.setVolume(of: node) { $0.leastIncarnation = next }
         simulation.coverage.add(.staleIncarnation)
@@ -297,31 +297,33 @@ final class DirectoryFaults: SimulationComponent {
     }
 
     private func restart(_ node: NodeID) {
-        scheduler.after(some(.milliseconds(1), .milliseconds(50))) { [unowned self] in simulation.start(node) }
+        scheduler.after(randomTime(.milliseconds(1), .milliseconds(50))) { [unowned self] in simulation.start(node) }
     }
 
     // MARK: Wrong node IDs
 
     /// Starts a process on its own disk under another node's ID, as if the configuration listed the nodes in another
     /// order. A server must refuse that before it sends anything.
-    private func startUnderAnotherNumber(_ node: NodeID) {
-        guard let other = pick(nodes.filter { $0 != node }), let store = simulation.volume(of: node).store, knowsStores,
-            simulation.raftChecker.hasCounted(store),
+    private func startWithWrongNodeID(_ node: NodeID) {
+        guard let other = pick(nodes.filter { $0 != node }), let store = simulation.volume(of: node).store,
+            tracksDirectories, simulation.raftChecker.hasCounted(store),
             // A damaged disk may have lost its node ID, and then waits to learn it from its peers.
-            !simulation.isSuspect(node)
+            !simulation.wasDamaged(node)
         else { return }
-        simulation.crash(node, isMachine: false)
-        guard let (log, recovered, _) = simulation.open(node) else { return }
+        simulation.crash(node, isPowerLoss: false)
+        guard let (log, recovered, _) = simulation.openLog(node) else { return }
         let shard = Shard(
             node: other, peers: nodes.filter { $0 != other }, recovered: recovered, configuration: plan.shard,
             services: [QueueService.self, MQTTStoreService.self],
             seed: random.next(), now: now)
         // A rolled-back copy may predate the cluster's admission of the disk, and then has no owner.
-        if shard.stores.nodeOfLocalStore != node && (shard.stores.nodeOfLocalStore != nil || !putBack.contains(store)) {
+        if shard.stores.nodeOfLocalStore != node
+            && (shard.stores.nodeOfLocalStore != nil || !rolledBack.contains(store))
+        {
             let owner = shard.stores.nodeOfLocalStore.map { "\($0)'s" } ?? "nobody's"
             fail("store owner", "\(node) may start as \(other): its disk is recorded as belonging to \(owner)")
         }
         log.close()
-        simulation.coverage.add(.otherNumber)
+        simulation.coverage.add(.wrongNodeID)
     }
 }

@@ -31,7 +31,7 @@ struct DiskDamage: SimulationComponent {
         let atlas = simulation.atlas(of: node)
         guard let position = pick(atlas.footers), let footer = atlas.segments[position].footer else { return }
         simulation.setAtlas(of: node) { $0.damageFooter(of: position) }
-        harm(FaultAtlas.name(of: atlas.segments[position].number), footer)
+        corrupt(FaultAtlas.name(of: atlas.segments[position].number), footer)
     }
 
     /// Damages one of the two copies of a segment's header.
@@ -41,7 +41,7 @@ struct DiskDamage: SimulationComponent {
         guard let position = pick(choice) else { return }
         simulation.setAtlas(of: node) { $0.damageHeader(of: position) }
         let start = random.oneIn(2) ? 0 : 4_096
-        harm(FaultAtlas.name(of: atlas.segments[position].number), start..<start + 512)
+        corrupt(FaultAtlas.name(of: atlas.segments[position].number), start..<start + 512)
     }
 
     /// Damages one of the two copies of the data directory's identity.
@@ -51,7 +51,7 @@ struct DiskDamage: SimulationComponent {
             return
         }
         simulation.setVolume(of: node) { $0.damagedIdentities.insert(file) }
-        harm("store", start..<start + 48)
+        corrupt("store", start..<start + 48)
     }
 
     private func damageEntry() {
@@ -68,13 +68,13 @@ struct DiskDamage: SimulationComponent {
         guard let (location, site) = pick(choice) else { return }
         simulation.setAtlas(of: node) { $0.damageFrame(site) }
         let start = Int(location.offset)
-        harm(FaultAtlas.name(of: location.segment), start..<start + Int(location.length))
+        corrupt(FaultAtlas.name(of: location.segment), start..<start + Int(location.length))
     }
 
     /// Makes the sector in the middle of an entry unreadable.
     func makeUnreadable(_ entry: EntryLocation) {
         guard let file = disk.find(FaultAtlas.name(of: entry.segment)) else { return }
-        simulation.setVolume(of: node) { $0.isSuspect = true }
+        simulation.setVolume(of: node) { $0.wasDamaged = true }
         let middle = Int(entry.offset) + Int(entry.length) / 2
         disk.makeUnreadable(file, middle..<middle + 1)
     }
@@ -83,13 +83,13 @@ struct DiskDamage: SimulationComponent {
         let atlas = simulation.atlas(of: node)
         guard let site = pick(atlas.frames) else { return }
         simulation.setAtlas(of: node) { $0.damageFrame(site) }
-        harm(FaultAtlas.name(of: atlas.segments[site.segment].number), atlas.range(of: site))
+        corrupt(FaultAtlas.name(of: atlas.segments[site.segment].number), atlas.range(of: site))
     }
 
     /// Damages part of a range that lies within one log frame, footer or header copy.
-    private func harm(_ name: String, _ range: Range<Int>) {
+    private func corrupt(_ name: String, _ range: Range<Int>) {
         guard let file = disk.find(name), range.upperBound <= disk.count(of: file) else { return }
-        simulation.setVolume(of: node) { $0.isSuspect = true }
+        simulation.setVolume(of: node) { $0.wasDamaged = true }
         let start = range.lowerBound + Int(random.next(below: UInt64(range.count)))
         let length = min(range.upperBound - start, 1 + Int(random.next(below: 2_048)))
         let effect = plan.hasUnreadableSectors ? pick(Effect.allCases) ?? .flipped : .flipped
@@ -98,9 +98,9 @@ struct DiskDamage: SimulationComponent {
         switch effect {
         case .flipped:
             let byte = disk.contents(file, start..<start + 1)
-            disk.impose(byte.map { $0 ^ 1 << UInt8(random.next(below: 8)) }, on: file, at: start)
+            disk.overwrite(byte.map { $0 ^ 1 << UInt8(random.next(below: 8)) }, on: file, at: start)
         case .overwritten:
-            disk.impose((0..<length).map { _ in UInt8(random.next(below: 256)) }, on: file, at: start)
+            disk.overwrite((0..<length).map { _ in UInt8(random.next(below: 256)) }, on: file, at: start)
         case .unreadable: disk.makeUnreadable(file, start..<start + length)
         }
     }
@@ -123,9 +123,9 @@ struct DiskDamage: SimulationComponent {
             atlas.mayDamage(site), disk.find(FaultAtlas.name(of: write.segment)) == write.file
         else { return }
         let bytes = disk.contents(write.file, write.range)
-        simulation.setVolume(of: node) { $0.isSuspect = true }
+        simulation.setVolume(of: node) { $0.wasDamaged = true }
         simulation.setAtlas(of: node) { $0.damageFrame(site) }
-        disk.impose(write.before, on: write.file, at: write.range.lowerBound)
+        disk.overwrite(write.before, on: write.file, at: write.range.lowerBound)
         simulation.coverage.add(.misdirectedWrite)
         simulation.trace.note(node, "misdirected", UInt64(write.segment), UInt64(write.range.lowerBound))
         guard random.oneIn(2), let position = pick(simulation.atlas(of: node).sealed),
@@ -133,12 +133,12 @@ struct DiskDamage: SimulationComponent {
             let file = disk.find(FaultAtlas.name(of: atlas.segments[position].number))
         else {
             let shift = 512 * (1 + Int(random.next(below: 8)))
-            return disk.impose(bytes, on: write.file, at: write.range.lowerBound + shift, except: next)
+            return disk.overwrite(bytes, on: write.file, at: write.range.lowerBound + shift, except: next)
         }
         let slots = UInt64((end - bytes.count - 8_192) / 512 + 1)
         let start = 8_192 + 512 * Int(random.next(below: slots))
         simulation.setAtlas(of: node) { $0.damageFrames(of: position, in: start..<start + bytes.count) }
-        disk.impose(bytes, on: file, at: start)
+        disk.overwrite(bytes, on: file, at: start)
     }
 
     // MARK: Loss
@@ -154,11 +154,11 @@ struct DiskDamage: SimulationComponent {
         let name = FaultAtlas.name(of: segment.number)
         simulation.setVolume(of: node) {
             $0.hasLostRecords = true
-            $0.isSuspect = true
+            $0.wasDamaged = true
         }
         simulation.trace.note(node, "loses records", UInt64(segment.number), 0)
         guard let file = disk.find(name), random.oneIn(2) else { return disk.lose(name) }
-        disk.impose([UInt8](repeating: 0xA5, count: 8_192), on: file, at: 0)
+        disk.overwrite([UInt8](repeating: 0xA5, count: 8_192), on: file, at: 0)
     }
 
     // MARK: Planted bugs
@@ -172,7 +172,7 @@ struct DiskDamage: SimulationComponent {
             let file = disk.find(FaultAtlas.name(of: segment.number))
         else { return }
         let count = disk.count(of: file) - bad.range.lowerBound
-        disk.impose([UInt8](repeating: 0, count: count), on: file, at: bad.range.lowerBound)
+        disk.overwrite([UInt8](repeating: 0, count: count), on: file, at: bad.range.lowerBound)
     }
 
     // MARK: Repair

@@ -27,50 +27,48 @@ final class FaultInjector: SimulationComponent {
     var isActive: Bool { hasFaults && now >= pausedUntil }
 
     func begin() {
-        chain(plan.crash) { [unowned self] in simulation.crash(anyNode, isMachine: random.oneIn(3)) }
-        chain(plan.crashAll) { [unowned self] in
-            let isMachine = random.oneIn(2)
-            for node in nodes { simulation.crash(node, isMachine: isMachine) }
+        every(plan.crash) { [unowned self] in simulation.crash(anyNode, isPowerLoss: random.oneIn(3)) }
+        every(plan.crashAll) { [unowned self] in
+            let isPowerLoss = random.oneIn(2)
+            for node in nodes { simulation.crash(node, isPowerLoss: isPowerLoss) }
         }
-        chain(plan.pause) { [unowned self] in
-            process(anyNode)?.pause(for: some(.milliseconds(20), .seconds(4)))
-        }
-        chain(plan.loopStall) { [unowned self] in
+        every(plan.pause) { [unowned self] in process(anyNode)?.pause(for: randomTime(.milliseconds(20), .seconds(4))) }
+        every(plan.loopStall) { [unowned self] in
             guard let process = process(anyNode) else { return }
-            let time = some(.milliseconds(20), .seconds(4))
+            let time = randomTime(.milliseconds(20), .seconds(4))
             guard let alone = pick(Array(process.broker.executors.dropFirst())), !random.oneIn(3) else {
                 return process.stall(for: time)
             }
             process.stallAlone(alone, for: time)
         }
-        chain(plan.partition) { [unowned self] in partition() }
-        chain(plan.linkReset) { [unowned self] in
+        every(plan.partition) { [unowned self] in partition() }
+        every(plan.linkReset) { [unowned self] in
             let (a, b) = anyPair
             network.reset(a, b)
         }
-        chain(plan.connectionDrop) { [unowned self] in
+        every(plan.connectionDrop) { [unowned self] in
             let (a, b) = anyPair
             network.dropConnection(a, b, shard: Int(random.next(below: UInt64(options.shards))))
         }
-        chain(plan.slowDisk) { [unowned self] in
+        every(plan.slowDisk) { [unowned self] in
             let node = anyNode
             process(node)?.diskSlowness = 1 << (1 + random.next(below: 9))
-            scheduler.after(some(.milliseconds(100), .seconds(5))) { [unowned self] in
+            scheduler.after(randomTime(.milliseconds(100), .seconds(5))) { [unowned self] in
                 process(node)?.diskSlowness = 1
             }
         }
-        chain(plan.slowLink) { [unowned self] in
+        every(plan.slowLink) { [unowned self] in
             let (a, b) = anyPair
             let factor: UInt64 = 1 << (1 + random.next(below: 8))
             network.setSlowness(factor, a, b)
             if random.oneIn(2) { network.setSlowness(factor, b, a) }
-            scheduler.after(some(.milliseconds(100), .seconds(5))) { [unowned self] in
+            scheduler.after(randomTime(.milliseconds(100), .seconds(5))) { [unowned self] in
                 network.setSlowness(1, a, b)
                 network.setSlowness(1, b, a)
             }
         }
-        chain(plan.load.limits.memoryPressure) { [unowned self] in
-            process(anyNode)?.broker.resources.pressureUntil = now + some(.milliseconds(200), .seconds(4))
+        every(plan.load.limits.memoryPressure) { [unowned self] in
+            process(anyNode)?.broker.resources.pressureUntil = now + randomTime(.milliseconds(200), .seconds(4))
         }
         cluster.releases.beginUpgrade()
         simulation.applications?.beginFaults()
@@ -79,34 +77,34 @@ final class FaultInjector: SimulationComponent {
         OperatorActions(simulation).begin()
         membership.begin()
         ZoneFaults(simulation: simulation).begin()
-        chain(plan.disks.majority) { [unowned self] in MajorityLoss(simulation: simulation).begin() }
-        chain(plan.rounds) { [unowned self] in simulation.rounds.turn() }
-        chain(plan.freshQueues) { [unowned self] in if checksMetadata { freshQueues.turn() } }
-        chain(plan.freshQueues.map { $0 * 40 }) { [replaced = ReplacedQueues(simulation)] in replaced.turn() }
-        chain(plan.freshQueues.map { $0 * 2 }) { [unowned self, bindings = BindingRounds(simulation)] in
-            if checksMetadata { bindings.turn() }
+        every(plan.disks.majority) { [unowned self] in MajorityLoss(simulation: simulation).begin() }
+        every(plan.rounds) { [unowned self] in simulation.rounds.nextStep() }
+        every(plan.freshQueues) { [unowned self] in if checksMetadata { freshQueues.nextStep() } }
+        every(plan.freshQueues.map { $0 * 40 }) { [replaced = ReplacedQueues(simulation)] in replaced.nextStep() }
+        every(plan.freshQueues.map { $0 * 2 }) { [unowned self, bindings = BindingRounds(simulation)] in
+            if checksMetadata { bindings.nextStep() }
         }
-        chain(plan.leasedQueues) { [leased = LeasedQueues(simulation)] in leased.turn() }
-        chain(plan.policies) { [unowned self, policies = PolicyRounds(simulation)] in
-            if checksMetadata { policies.turn() }
+        every(plan.leasedQueues) { [leased = LeasedQueues(simulation)] in leased.nextStep() }
+        every(plan.policies) { [unowned self, policies = PolicyRounds(simulation)] in
+            if checksMetadata { policies.nextStep() }
         }
-        chain(simulation.retryCycle) { [unowned self] in RetryCycle.turn(simulation) }
-        chain(simulation.retryCycle) { [unowned self] in FailingServices.turn(simulation) }
-        chain(plan.stop) { [unowned self] in
+        every(simulation.retryCycle) { [unowned self] in RetryCycle.nextStep(simulation) }
+        every(simulation.retryCycle) { [unowned self] in FailingServices.nextStep(simulation) }
+        every(plan.stop) { [unowned self] in
             if let process = process(anyNode) { stop(process) }
         }
-        chain(plan.transfer) { [unowned self] in
+        every(plan.transfer) { [unowned self] in
             guard let process = process(anyNode) else { return }
             let target = anyNode
             process.loop(after: .zero) { [unowned self] in transfer(from: process, to: target) }
         }
-        chain(plan.clocks.jump) { [unowned self] in
+        every(plan.clocks.jump) { [unowned self] in
             simulation.coverage.add(.clockJump)
             let lead = random.next(below: plan.clocks.largestSkew)
             let isBehind = plan.clocks.mayBeSlow && random.oneIn(4)
             simulation.clocks.skew(anyNode, to: isBehind ? lead % WallClocks.slowness : WallClocks.slowness + lead)
         }
-        revive()
+        restartDownNodes()
     }
 
     /// Whether a metadata change must be visible on other nodes. The first release does not guarantee that.
@@ -145,20 +143,20 @@ final class FaultInjector: SimulationComponent {
         // Its last messages arrive before its connections are closed.
         scheduler.after(.milliseconds(2)) { [unowned self] in
             guard process.isAlive else { return }
-            simulation.crash(process.node, isMachine: false)
+            simulation.crash(process.node, isPowerLoss: false)
             if !hasFaults { simulation.start(process.node) }
         }
     }
 
-    func hit(_ node: NodeID) {
+    func injectAnyFault(_ node: NodeID) {
         switch random.next(below: 6) {
-        case 0: process(node)?.pause(for: some(.milliseconds(20), .seconds(2)))
+        case 0: process(node)?.pause(for: randomTime(.milliseconds(20), .seconds(2)))
         case 1: isolate(node, isOneWay: false)
         case 2: isolate(node, isOneWay: true)
         case 3:
-            simulation.crash(node, isMachine: random.oneIn(2))
-            simulation.crash(anyNode, isMachine: random.oneIn(2))
-        default: simulation.crash(node, isMachine: random.oneIn(2))
+            simulation.crash(node, isPowerLoss: random.oneIn(2))
+            simulation.crash(anyNode, isPowerLoss: random.oneIn(2))
+        default: simulation.crash(node, isPowerLoss: random.oneIn(2))
         }
     }
 
@@ -169,7 +167,7 @@ final class FaultInjector: SimulationComponent {
         scheduler.after(Interval(nanoseconds: random.next(below: 1 << (18 + random.next(below: 8))))) {
             [unowned self] in
             guard hasFaults else { return }
-            simulation.crash(node, isMachine: random.oneIn(2))
+            simulation.crash(node, isPowerLoss: random.oneIn(2))
             for other in others { network.heal(node, other) }
         }
     }
@@ -182,21 +180,21 @@ final class FaultInjector: SimulationComponent {
     }
 
     /// Repeats an action at random intervals with this mean, until the faults end.
-    func chain(_ mean: Interval?, _ action: @escaping () -> Void) {
+    func every(_ mean: Interval?, _ action: @escaping () -> Void) {
         guard let mean else { return }
         scheduler.after(Interval(nanoseconds: random.next(below: 2 * mean.nanoseconds))) { [unowned self] in
             guard hasFaults else { return }
             if now >= pausedUntil { action() }
-            chain(mean, action)
+            every(mean, action)
         }
     }
 
     /// Keeps restarting the nodes that are down, after random delays.
-    private func revive() {
+    private func restartDownNodes() {
         scheduler.after(.milliseconds(20)) { [unowned self] in
             guard hasFaults else { return }
             for node in nodes where process(node) == nil && random.oneIn(30) { simulation.start(node) }
-            revive()
+            restartDownNodes()
         }
     }
 
@@ -205,7 +203,7 @@ final class FaultInjector: SimulationComponent {
     private func interruptHandshake() {
         let (a, b) = anyPair
         process(a)?.dialHeartbeats(to: b)
-        cut([(a, b), (b, a)], for: some(.seconds(1), .milliseconds(1_500)))
+        cut([(a, b), (b, a)], for: randomTime(.seconds(1), .milliseconds(1_500)))
     }
 
     private func partition() {
@@ -220,9 +218,7 @@ final class FaultInjector: SimulationComponent {
         case 2: isolate(anyNode, isOneWay: true)
         case 3 where simulation.size > 3:
             // The cluster splits into two sides, of which one is a majority.
-            let side = nodes.filter { _ in random.oneIn(2) }
-            let others = nodes.filter { !side.contains($0) }
-            cut(side.flatMap { a in others.flatMap { b in [(a, b), (b, a)] } })
+            cutOff(nodes.filter { _ in random.oneIn(2) })
         default: isolate(anyNode, isOneWay: false)
         }
     }
@@ -238,12 +234,17 @@ final class FaultInjector: SimulationComponent {
         cut(directions)
     }
 
+    /// Partitions some nodes from all others, in both directions.
+    func cutOff(_ side: [NodeID], for duration: Interval? = nil) {
+        cut(side.flatMap { a in nodes.filter { !side.contains($0) }.flatMap { b in [(a, b), (b, a)] } }, for: duration)
+    }
+
     func cut(_ directions: [(NodeID, NodeID)], for duration: Interval? = nil) {
         for (from, to) in directions {
             simulation.trace.note(from, "cut", UInt64(to.rawValue), 0)
             network.cut(from, to)
         }
-        scheduler.after(duration ?? some(.milliseconds(50), .seconds(6))) { [unowned self] in
+        scheduler.after(duration ?? randomTime(.milliseconds(50), .seconds(6))) { [unowned self] in
             guard hasFaults else { return }
             for (from, to) in directions {
                 simulation.trace.note(from, "healed", UInt64(to.rawValue), 0)
@@ -270,7 +271,11 @@ final class FaultInjector: SimulationComponent {
         let wait = Interval(nanoseconds: random.next(below: 1 << (8 + random.next(below: spread))))
         scheduler.after(wait) { [unowned self] in
             guard hasFaults, process.isAlive else { return }
-            if isFirstCommit { simulation.crash(process.node, isMachine: random.oneIn(2)) } else { hit(process.node) }
+            if isFirstCommit {
+                simulation.crash(process.node, isPowerLoss: random.oneIn(2))
+            } else {
+                injectAnyFault(process.node)
+            }
         }
     }
 }

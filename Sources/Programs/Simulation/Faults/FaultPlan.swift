@@ -105,9 +105,9 @@ struct FaultPlan {
     /// The feature level of the release with which the cluster starts.
     var featureLevel = FeatureLevel.newest
 
-    var keepsDisks: Bool { damage == nil && diskLoss == nil && disks == DiskFaults() }
+    var hasNoDiskFaults: Bool { damage == nil && diskLoss == nil && disks == DiskFaults() }
     /// Whether the plan has faults that affect one disk at a time, until its node has fully recovered.
-    var harmsOneDisk: Bool { damage != nil || diskLoss != nil || disks.away != nil || disks.copies != nil }
+    var hasSingleDiskFaults: Bool { damage != nil || diskLoss != nil || disks.away != nil || disks.copies != nil }
 
     func profile(of queue: String) -> QueueProfile {
         guard let number = Int(queue.dropFirst()), number >= 1, number <= profile.count else { return .plain }
@@ -215,7 +215,7 @@ struct FaultPlan {
         hasPair = queues > 1 && random.oneIn(3)
         hasMoves = queues > 1 && random.oneIn(3)
         // Acknowledged changes may be lost with a majority of the disks.
-        if disks.losesEntries || !(plant?.isBrokers ?? true) {
+        if disks.losesEntries || !(plant?.isAboveQueues ?? true) {
             freshQueues = nil
             policies = nil
             hasPair = false
@@ -234,7 +234,7 @@ struct FaultPlan {
             profile[0].arguments["x-max-length-bytes"] = nil
         }
         // Bugs below the gateway show sooner without queue arguments, as every message then stays until consumed.
-        if !(plant?.isBrokers ?? true) { profile = [] }
+        if !(plant?.isAboveQueues ?? true) { profile = [] }
         // The total load does not depend on the number of nodes.
         operation = Interval(nanoseconds: operation.nanoseconds * UInt64(nodes) / 3)
         if plant == nil { leasedQueues = freshQueues }
@@ -303,7 +303,7 @@ struct FaultPlan {
 
     private mutating func apply(_ disks: DiskFaults) {
         self.disks = disks
-        guard disks.needsOthersWhole else { return }
+        guard disks.needsIntactDisks else { return }
         damage = nil
         misdirection = 0
         diskLoss = nil
@@ -342,7 +342,7 @@ struct DiskFaults: Equatable {
     /// Whether committed entries may be lost.
     var losesEntries: Bool { majority != nil || unwitnessedCopies != nil || areAllRestored }
     /// Whether these faults exclude disk damage and the loss of single disks.
-    var needsOthersWhole: Bool { losesAnother || renewal != nil || losesEntries }
+    var needsIntactDisks: Bool { losesAnother || renewal != nil || losesEntries }
 }
 
 extension DiskFaults {

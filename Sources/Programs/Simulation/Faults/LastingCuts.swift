@@ -10,20 +10,20 @@ struct LastingCuts: SimulationComponent {
     let script: Script
     var simulation: Simulation { script.simulation }
 
-    func endureAny() throws {
+    func runIfDrawn() throws {
         guard simulation.failure == nil, options.leaderKills == 0, options.scenario == nil,
             random.oneIn(simulation.size == 5 ? 1 : 3), simulation.lostNode == nil, health.canSpare([])
         else { return }
-        try endure(chooseLinks(), members: Array(shuffledNodes().prefix(3)))
+        try keepCut(chooseLinks(), members: Array(shuffledNodes().prefix(3)))
     }
 
     /// Cuts node 4 off from the leader of a queue, with two cuts or with a ring.
-    func endureSeveral() throws {
+    func cutSeveral() throws {
         let cuts = options.seed.isMultiple(of: 2) ? [(1, 4), (2, 5)] : [(1, 4), (4, 2), (2, 5), (5, 3), (3, 1)]
-        try endure(cuts.map { (NodeID(UInt16($0)), NodeID(UInt16($1))) }, members: [NodeID(1), NodeID(2), NodeID(5)])
+        try keepCut(cuts.map { (NodeID(UInt16($0)), NodeID(UInt16($1))) }, members: [NodeID(1), NodeID(2), NodeID(5)])
     }
 
-    private func endure(_ links: [(NodeID, NodeID)], members: [NodeID]) throws {
+    private func keepCut(_ links: [(NodeID, NodeID)], members: [NodeID]) throws {
         let queue = try ScriptedQueue(script, members: members, name: FreshQueues.prefix + "probed")
         try queue.publish(through: members[0])
         for (a, b) in links {
@@ -34,7 +34,7 @@ struct LastingCuts: SimulationComponent {
         try script.sleep(.seconds(2))
         if links.count == 1 {
             let limit = .seconds(5) + health.idlePassTime
-            simulation.reach("all nodes serve while a link stays cut", within: limit) { unreachableLeader }
+            simulation.eventually("all nodes serve while a link stays cut", within: limit) { unreachableLeader }
         }
         try probe(queue, mayBlock: links.count > 1)
         try script.require(processes.contains(where: \.isReady), invariant: Self.invariant, "no node is ready")

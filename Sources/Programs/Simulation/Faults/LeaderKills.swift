@@ -9,25 +9,25 @@ struct LeaderKills: SimulationComponent {
     func run() {
         for _ in 0..<options.leaderKills {
             let entries = firstQueue.map(queueChecker.applied) ?? 0
-            simulation.reach("the cluster recovers from the loss of a leader", within: .seconds(30)) {
+            simulation.eventually("the cluster recovers from the loss of a leader", within: .seconds(30)) {
                 guard let group = firstQueue, queueChecker.applied(of: group) >= entries + 10 else {
                     return "q1 is idle"
                 }
-                return health.leaderlessGroup ?? health.voteless
+                return health.leaderlessGroup ?? health.missingVoter
             }
-            simulation.advance(to: now + some(.zero, .milliseconds(500)))
-            simulation.reach("q1 has a leader", within: .seconds(5)) {
+            simulation.advance(to: now + randomTime(.zero, .milliseconds(500)))
+            simulation.eventually("q1 has a leader", within: .seconds(5)) {
                 firstQueue.flatMap(cluster.leader) == nil ? "it has none" : nil
             }
             guard simulation.failure == nil, let node = firstQueue.flatMap(cluster.leader) else { return }
             simulation.coverage.add(.leaderKill)
-            simulation.crash(node, isMachine: random.oneIn(2))
-            simulation.advance(to: now + some(.milliseconds(20), .seconds(2)))
+            simulation.crash(node, isPowerLoss: random.oneIn(2))
+            simulation.advance(to: now + randomTime(.milliseconds(20), .seconds(2)))
             simulation.start(node)
         }
     }
 
-    private var firstQueue: GroupID? { topology.queue("q1", vhost: "/")?.group }
+    private var firstQueue: GroupID? { topology.queue("q1")?.group }
 }
 
 extension FaultPlan {

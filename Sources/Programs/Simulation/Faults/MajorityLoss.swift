@@ -10,18 +10,19 @@ struct MajorityLoss: SimulationComponent {
     /// Destroys all disks but one or two. If two survive, their configurations differ, because one of them misses a
     /// membership change that concerns the other.
     func begin() {
-        guard topology.isEnabled(.returningStores), now + .seconds(15) < simulation.end, health.voteless == nil,
+        guard topology.isEnabled(.returningStores), now + .seconds(15) < simulation.end, health.missingVoter == nil,
             health.canSpare([])
         else { return }
         // No other fault may interfere.
         faults.pausedUntil = now + .seconds(3)
         let first = anyNode
         guard simulation.size > 3, let second = pick(nodes.filter { $0 != first }),
-            let process = pick(processes.filter { $0.node != first && $0.node != second && !ledByAll($0).isEmpty }),
-            let group = pick(ledByAll(process))
+            let process = pick(
+                processes.filter { $0.node != first && $0.node != second && !ledGroupsOnAllNodes($0).isEmpty }),
+            let group = pick(ledGroupsOnAllNodes(process))
         else {
             if let process = process(first) { faults.membership.moveQueue(by: process) }
-            return scheduler.after(some(.milliseconds(1), .milliseconds(500))) { loseAll(except: [first]) }
+            return scheduler.after(randomTime(.milliseconds(1), .milliseconds(500))) { loseAll(except: [first]) }
         }
         process.loop(after: .zero) { faults.membership.removeMember(first, from: group, at: process) }
         simulation.wait(for: .seconds(1), step: .microseconds(100)) {
@@ -32,7 +33,7 @@ struct MajorityLoss: SimulationComponent {
             simulation.wait(for: .seconds(1)) {
                 votes(first, in: group, as: process.node) && votes(first, in: group, as: first)
             } then: { _ in
-                scheduler.after(some(.microseconds(100), .milliseconds(200))) {
+                scheduler.after(randomTime(.microseconds(100), .milliseconds(200))) {
                     loseAll(except: [first, second])
                     if hasFaults { for other in others { network.heal(other, second) } }
                 }
@@ -40,7 +41,7 @@ struct MajorityLoss: SimulationComponent {
         }
     }
 
-    private func ledByAll(_ process: SimulatedProcess) -> [GroupID] {
+    private func ledGroupsOnAllNodes(_ process: SimulatedProcess) -> [GroupID] {
         faults.membership.ledGroups(of: process).filter { cluster.members(of: $0).count == simulation.size }
     }
 
@@ -51,7 +52,7 @@ struct MajorityLoss: SimulationComponent {
     func loseAll(except survivors: [NodeID]) {
         guard hasFaults else { return }
         faults.pausedUntil = now
-        for node in nodes { simulation.crash(node, isMachine: true) }
+        for node in nodes { simulation.crash(node, isPowerLoss: true) }
         let lost = Set(nodes).subtracting(survivors)
         var stores: [(node: NodeID, contents: StoreContents)] = []
         for node in survivors.sorted() {
@@ -61,21 +62,21 @@ struct MajorityLoss: SimulationComponent {
         }
         let surviving = SurvivingReplicas(stores, lost: lost)
         // If the survivors cannot recover the metadata, the loss is cancelled.
-        guard surviving.canGoOn(.topology) else { return }
+        guard surviving.canRecover(.topology) else { return }
         simulation.trace.note(survivors[0], "majority lost", UInt64(lost.count), 0)
         simulation.coverage.add(.majorityLoss)
         let gone = lost.sorted().compactMap { simulation.volume(of: $0).store }
         for node in lost.sorted() {
             directories.replaceDisk(of: node)
             simulation.keptDown.insert(node)
-            scheduler.after(some(.milliseconds(10), .seconds(5))) { simulation.keptDown.remove(node) }
+            scheduler.after(randomTime(.milliseconds(10), .seconds(5))) { simulation.keptDown.remove(node) }
         }
         let order = RecoveryOrder.lost(lost, foundsEpoch: topology.isEnabled(.epochs))
         for node in survivors.sorted() { recover(node, by: order) }
         simulation.raftChecker.lostMajority(gone, surviving)
         simulation.rounds.restart()
         queueChecker.abandoned.formUnion(
-            topology.groups.filter { !$0.isTransient && !isLeft($0, of: surviving) }.map(\.group))
+            topology.groups.filter { !$0.isTransient && !survives($0, of: surviving) }.map(\.group))
         queueChecker.forgetMessages(lostWith: surviving)
         deleteOrphans()
         abandonQueues(declaredAfter: topology.groups.map(\.id).max() ?? 0, until: now + .seconds(20))
@@ -104,14 +105,14 @@ struct MajorityLoss: SimulationComponent {
     }
 
     /// Whether a queue survives. Its replicas must be the ones that the surviving metadata names.
-    private func isLeft(_ queue: QueueRecord, of surviving: SurvivingReplicas) -> Bool {
+    private func survives(_ queue: QueueRecord, of surviving: SurvivingReplicas) -> Bool {
         let nodes = queue.replicas.map(\.node)
         if nodes.allSatisfy({ surviving.survivors.contains($0) }) { return true }
         guard let longest = surviving.longest(of: queue.group), let replica = queue.replica(on: longest.node) else {
             return false
         }
         let since = longest.found.created.flatMap { try? GroupDescriptor(decoding: $0) }?.revision
-        return replica.since == since && surviving.canGoOn(queue.group)
+        return replica.since == since && surviving.canRecover(queue.group)
     }
 
     func abandon(_ group: GroupID) {

@@ -12,16 +12,16 @@ final class MembershipFaults: SimulationComponent {
     init(_ simulation: Simulation) { self.simulation = simulation }
 
     func begin() {
-        faults.chain(plan.memberRemoval) { [unowned self] in
+        faults.every(plan.memberRemoval) { [unowned self] in
             if let process = process(anyNode) { removeAnyMember(at: process) }
         }
-        faults.chain(plan.move) { [unowned self] in
+        faults.every(plan.move) { [unowned self] in
             if let process = process(anyNode) { moveQueue(by: process) }
         }
-        faults.chain(options.streamMemberChanges) { [unowned self] in
+        faults.every(options.streamMemberChanges) { [unowned self] in
             if cluster.hasAdmittedAll, let process = process(anyNode) { simulation.streams?.changeMembers(by: process) }
         }
-        faults.chain(plan.readmission) { [unowned self] in readmit() }
+        faults.every(plan.readmission) { [unowned self] in readmit() }
     }
 
     /// Removes a member, possibly the leader, from a group that the process leads; the group then adds it again. In
@@ -74,7 +74,7 @@ final class MembershipFaults: SimulationComponent {
                 let queue = pick(process.shard.topology.groups.filter { !$0.isTransient })
             else { return }
             var members = nodes
-            let count = plan.keepsDisks ? 1 + Int(random.next(below: 3)) : 3
+            let count = plan.hasNoDiskFaults ? 1 + Int(random.next(below: 3)) : 3
             while members.count > count { members.remove(at: Int(random.next(below: UInt64(members.count)))) }
             guard let leader = pick(members) else { return }
             simulation.trace.note(process.node, "moves", queue.id, UInt64(leader.rawValue))
@@ -110,7 +110,7 @@ final class MembershipFaults: SimulationComponent {
             guard isGone, process.isAlive else { return heal() }
             _ = process.propose(.setQueueMembers(queue.id, queue.members, preferredLeader: leader))
             simulation.coverage.add(.readmission)
-            scheduler.after(some(.milliseconds(300), .seconds(4))) { heal() }
+            scheduler.after(randomTime(.milliseconds(300), .seconds(4))) { heal() }
         }
     }
 

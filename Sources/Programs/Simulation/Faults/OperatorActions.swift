@@ -11,25 +11,25 @@ final class OperatorActions: SimulationComponent {
     init(_ simulation: Simulation) { self.simulation = simulation }
 
     func begin() {
-        faults.chain(plan.dataLinkPartition) { [self] in
+        faults.every(plan.dataLinkPartition) { [self] in
             let node = anyNode
-            partitionDataLinks(node, someOthers(than: node), for: some(.milliseconds(50), .seconds(6)))
+            partitionDataLinks(node, someOthers(than: node), for: randomTime(.milliseconds(50), .seconds(6)))
         }
-        faults.chain(plan.maintenance) { [self] in maintain() }
-        faults.chain(plan.disks.renewal) { [self] in renewNextDisk() }
+        faults.every(plan.maintenance) { [self] in maintain() }
+        faults.every(plan.disks.renewal) { [self] in renewNextDisk() }
     }
 
     /// Picks one other node, or all of them, as when a node has the wrong port or certificate.
     private func someOthers(than node: NodeID) -> [NodeID] {
         let others = nodes.filter { $0 != node }
-        return random.oneIn(2) ? others : [others[Int(random.next(below: UInt64(others.count)))]]
+        return random.oneIn(2) ? others : [random.pick(from: others)]
     }
 
     /// Blocks the data connections between a node and `others` for a while. Heartbeats continue.
     private func partitionDataLinks(_ node: NodeID, _ others: [NodeID], for time: Interval) {
         simulation.trace.note(node, "severed", UInt64(others.count), 0)
         for other in others { network.partitionDataLinks(node, other) }
-        simulation.coverage.add(.severedLink)
+        simulation.coverage.add(.dataLinkPartition)
         scheduler.after(time) { [self] in
             guard hasFaults else { return }
             simulation.trace.note(node, "joined", UInt64(others.count), 0)
@@ -42,13 +42,13 @@ final class OperatorActions: SimulationComponent {
     /// Returns the groups that would lose their majority if the node stopped, as `check quorum` does.
     private func groupsThatNeed(_ process: SimulatedProcess) -> [GroupID] {
         var apart: [NodeID: Set<NodeID>] = [:]
-        for one in processes {
-            for other in processes where one !== other {
-                let areLinked = one.shard.isLinked(other.node) || other.shard.isLinked(one.node)
-                let areWhole = [one, other].allSatisfy {
+        for first in processes {
+            for other in processes where first !== other {
+                let areLinked = first.shard.isLinked(other.node) || other.shard.isLinked(first.node)
+                let areHealthy = [first, other].allSatisfy {
                     $0.shard.readiness.votelessReplicas + $0.shard.readiness.lateReplicas == 0
                 }
-                if !areLinked || !areWhole { apart[one.node, default: []].insert(other.node) }
+                if !areLinked || !areHealthy { apart[first.node, default: []].insert(other.node) }
             }
         }
         return process.shard.readiness.groupsThatNeedThisNode(apart: apart)
@@ -66,7 +66,7 @@ final class OperatorActions: SimulationComponent {
             groupsThatNeed(process).isEmpty, isComplete(but: renewals == 0 ? [node] : [node, previous])
         else { return }
         renewals += 1
-        simulation.coverage.add(.renewedDisk)
+        simulation.coverage.add(.replacedDisk)
         directories.replaceDisk(of: node)
     }
 
@@ -89,11 +89,11 @@ final class OperatorActions: SimulationComponent {
         guard faults.pausedUntil <= now else { return }
         // Faults that have already begun end within six seconds.
         faults.pausedUntil = now + .seconds(13)
-        let severed = anyNode
-        if !random.oneIn(3) { partitionDataLinks(severed, someOthers(than: severed), for: .seconds(12)) }
+        let partitioned = anyNode
+        if !random.oneIn(3) { partitionDataLinks(partitioned, someOthers(than: partitioned), for: .seconds(12)) }
         scheduler.after(.seconds(7)) { [self] in
             // A voter with an unverified log cannot help to elect a leader, and no health check reports that.
-            guard hasFaults, health.canSpare([]), isCalm(since: now), health.leaderlessGroup == nil,
+            guard hasFaults, health.canSpare([]), isStable(since: now), health.leaderlessGroup == nil,
                 let process = pick(processes.filter { groupsThatNeed($0).isEmpty })
             else { return }
             if random.oneIn(3) { drain(processes.first { $0 !== process }) }
@@ -113,7 +113,7 @@ final class OperatorActions: SimulationComponent {
     }
 
     private func stopForMaintenance(_ node: NodeID) {
-        simulation.crash(node, isMachine: random.oneIn(2))
+        simulation.crash(node, isPowerLoss: random.oneIn(2))
         simulation.keptDown.insert(node)
         simulation.trace.note(node, "maintained", 0, 0)
         let stoppedAt = now
@@ -122,7 +122,7 @@ final class OperatorActions: SimulationComponent {
             health.leaderlessGroup == nil
         } then: { [self] isLed in
             guard hasFaults else { return }
-            if !isLed, simulation.totals.crashes == crashesBefore, isCalm(since: stoppedAt) {
+            if !isLed, simulation.totals.crashes == crashesBefore, isStable(since: stoppedAt) {
                 fail(
                     "check quorum",
                     "\(node) was reported safe to stop, but 4 s after it stopped \(health.leaderlessGroup ?? "")")
@@ -134,12 +134,12 @@ final class OperatorActions: SimulationComponent {
     }
 
     /// Whether the running nodes and their network have had no fault since `start`, except blocked data connections.
-    private func isCalm(since start: Instant) -> Bool {
-        processes.allSatisfy { one in
-            simulation.isCalm(one, since: start)
+    private func isStable(since start: Instant) -> Bool {
+        processes.allSatisfy { first in
+            simulation.isStable(first, since: start)
                 && processes.allSatisfy { other in
-                    one === other || network.hasPartitionedDataLinks(one.node, other.node)
-                        || network.isCalm(one.node, other.node, since: start)
+                    first === other || network.hasPartitionedDataLinks(first.node, other.node)
+                        || network.isStable(first.node, other.node, since: start)
                 }
         }
     }

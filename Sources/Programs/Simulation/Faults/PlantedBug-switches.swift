@@ -185,7 +185,7 @@ extension PlantedBug {
     var needsAMQP10: Bool { [.linkCreditIgnored, .acceptedBeforeStore, .drainedWithoutQueue].contains(self) }
 
     /// Whether the bug is in the gateway or the queue host, and so needs the full client workload.
-    var isBrokers: Bool { brokerBug != nil || self == .leaseNotSealed }
+    var isAboveQueues: Bool { brokerBug != nil || self == .leaseNotSealed }
 
     func queueBug(of node: NodeID) -> QueueBug? {
         switch self {
@@ -196,11 +196,11 @@ extension PlantedBug {
         case .refusedMessageOvertaken: .letsLinksOvertake
         case .oldShovelConsumerKept: .keepsOldLinkConsumers
         case .lookaheadForgotten: .forgetsLookahead
-        default: workQueueBug ?? letterBug
+        default: workQueueBug ?? deadLetterBug
         }
     }
 
-    var letterBug: QueueBug? {
+    var deadLetterBug: QueueBug? {
         switch self {
         case .allLettersRecalled: .recallsAllLetters
         case .floorPassesBlocked: .floorPassesBlockedLetters

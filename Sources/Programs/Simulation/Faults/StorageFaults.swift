@@ -7,50 +7,50 @@ struct StorageFaults: SimulationComponent {
     unowned let simulation: Simulation
 
     func begin() {
-        faults.chain(plan.damage) { DiskDamage(simulation, on: faults.damagedNode).damageAnything() }
+        faults.every(plan.damage) { DiskDamage(simulation, on: faults.damagedNode).damageAnything() }
         if let streams = simulation.streams {
             let interval = plan.damage.map { $0 * 3 } ?? options.streamMemberChanges.map { $0 / 2 }
-            faults.chain(interval) { streams.damage(faults.damagedNode) }
+            faults.every(interval) { streams.damage(faults.damagedNode) }
         }
-        faults.chain(plan.diskLoss) { loseDisk() }
-        faults.chain(plan.harmsOneDisk ? .seconds(3) : nil) {
+        faults.every(plan.diskLoss) { loseDisk() }
+        faults.every(plan.hasSingleDiskFaults ? .seconds(3) : nil) {
             guard simulation.lostNode == nil, directories.isSettled, votesEverywhere(faults.damagedNode),
                 DiskDamage(simulation, on: faults.damagedNode).isRepaired,
                 process(faults.damagedNode).flatMap({ simulation.streams?.checker.fault(of: $0, isFinal: false) })
                     == nil,
                 // A second disk may have been rolled back together with this one.
-                plan.disks.copies == nil || health.voteless == nil
+                plan.disks.copies == nil || health.missingVoter == nil
             else { return }
-            if simulation.isSuspect(faults.damagedNode) { simulation.coverage.add(.healedNode) }
+            if simulation.wasDamaged(faults.damagedNode) { simulation.coverage.add(.healedNode) }
             // The node's unmounted disk and its older copy are no longer needed.
             directories.forget(faults.damagedNode)
             faults.damagedNode = anyNode
         }
-        faults.chain(plan.readErrors) {
+        faults.every(plan.readErrors) {
             // The log retries a read more often than it fails here.
             simulation.disk(of: anyNode).readErrorsLeft = 1 + Int(random.next(below: 2))
         }
-        faults.chain(plan.syncFailure) { simulation.disk(of: anyNode).failsNextSync = true }
-        faults.chain(plan.diskStall) {
+        faults.every(plan.syncFailure) { simulation.disk(of: anyNode).failsNextSync = true }
+        faults.every(plan.diskStall) {
             guard let process = process(anyNode) else { return }
             simulation.coverage.add(.stall)
-            process.diskStalledUntil = now + some(.milliseconds(200), .seconds(2))
+            process.diskStalledUntil = now + randomTime(.milliseconds(200), .seconds(2))
         }
-        faults.chain(plan.powerLoss) {
+        faults.every(plan.powerLoss) {
             let node = anyNode
             let disk = simulation.disk(of: node)
             // Power may fail between any two disk operations of one step.
             disk.changesLeft = Int(random.next(below: 64))
-            disk.onPowerLoss = { scheduler.after(.zero) { simulation.crash(node, isMachine: true) } }
+            disk.onPowerLoss = { scheduler.after(.zero) { simulation.crash(node, isPowerLoss: true) } }
         }
-        faults.chain(plan.fullDisk) { fillDisk(of: anyNode) }
+        faults.every(plan.fullDisk) { fillDisk(of: anyNode) }
     }
 
     /// Replaces the damaged node's disk with an empty one. All members of all groups must be able to vote, so that the
     /// other nodes are a majority with all committed entries.
     private func loseDisk() {
         guard simulation.lostNode == nil || simulation.lostNode == faults.damagedNode, directories.isSettled,
-            health.voteless == nil, health.canSpare([faults.damagedNode])
+            health.missingVoter == nil, health.canSpare([faults.damagedNode])
         else { return }
         directories.replaceDisk(of: faults.damagedNode)
     }
@@ -83,7 +83,7 @@ struct StorageFaults: SimulationComponent {
         simulation.disturbed(node, until: now + .seconds(8))
         // Otherwise the node notices the full disk only when a write of its log fails.
         if random.oneIn(2) { process(node)?.broker.resources.isDiskLow = true }
-        scheduler.after(some(.milliseconds(200), .seconds(6))) {
+        scheduler.after(randomTime(.milliseconds(200), .seconds(6))) {
             disk.free()
             process(node)?.broker.resources.isDiskLow = false
         }
@@ -91,9 +91,9 @@ struct StorageFaults: SimulationComponent {
 
     /// Ends a process after a failed fdatasync. The next process may find the data in the page cache until power fails.
     func syncFailed(_ node: NodeID) {
-        simulation.crash(node, isMachine: false)
+        simulation.crash(node, isPowerLoss: false)
         guard random.oneIn(2) else { return }
-        scheduler.after(some(.milliseconds(1), .seconds(2))) {
+        scheduler.after(randomTime(.milliseconds(1), .seconds(2))) {
             guard hasFaults else { return }
             simulation.start(node)
             losePower(node)
@@ -101,8 +101,8 @@ struct StorageFaults: SimulationComponent {
     }
 
     func losePower(_ node: NodeID) {
-        scheduler.after(some(.milliseconds(1), .seconds(1))) {
-            if hasFaults { simulation.crash(node, isMachine: true) }
+        scheduler.after(randomTime(.milliseconds(1), .seconds(1))) {
+            if hasFaults { simulation.crash(node, isPowerLoss: true) }
         }
     }
 }

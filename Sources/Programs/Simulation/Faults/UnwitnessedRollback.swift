@@ -18,14 +18,14 @@ struct UnwitnessedRollback: SimulationComponent {
 
     func begin() {
         guard simulation.size == 3, topology.isEnabled(.storeHistories), now + .seconds(25) < simulation.end,
-            directories.isSettled, simulation.keptDown.isEmpty, health.voteless == nil, health.canSpare([])
+            directories.isSettled, simulation.keptDown.isEmpty, health.missingVoter == nil, health.canSpare([])
         else { return }
         let order = nodes.shuffled(using: &random)
         let roles = Roles(witness: order[0], restored: order[1], absent: order[2])
         faults.pausedUntil = simulation.end
-        simulation.crash(roles.absent, isMachine: true)
+        simulation.crash(roles.absent, isPowerLoss: true)
         simulation.keptDown.insert(roles.absent)
-        scheduler.after(some(.milliseconds(10), .seconds(1))) {
+        scheduler.after(randomTime(.milliseconds(10), .seconds(1))) {
             if let process = process(roles.restored) { directories.copyDisk(of: process) }
             // Each restart brings elections that the restored directory will have forgotten.
             restartSome(of: [roles.witness, roles.restored])
@@ -34,15 +34,15 @@ struct UnwitnessedRollback: SimulationComponent {
     }
 
     private func restartSome(of choice: [NodeID]) {
-        for turn in 0..<random.next(below: 4) {
-            scheduler.after(.milliseconds(500) * turn) {
-                if hasFaults, let node = pick(choice) { simulation.crash(node, isMachine: random.oneIn(2)) }
+        for round in 0..<random.next(below: 4) {
+            scheduler.after(.milliseconds(500) * round) {
+                if hasFaults, let node = pick(choice) { simulation.crash(node, isPowerLoss: random.oneIn(2)) }
             }
         }
     }
 
     private func restore(_ roles: Roles) {
-        for node in nodes { simulation.crash(node, isMachine: true) }
+        for node in nodes { simulation.crash(node, isPowerLoss: true) }
         simulation.keptDown.remove(roles.absent)
         guard let copy = directories.copies.removeValue(forKey: roles.restored), let store = copy.volume.store,
             simulation.incarnations.unused(for: roles.restored) != nil,
@@ -53,9 +53,9 @@ struct UnwitnessedRollback: SimulationComponent {
             return
         }
         simulation.trace.note(roles.restored, "restored without a witness", copy.mark.frame, 0)
-        simulation.count(simulation.exchange(copy.volume, on: roles.restored).disk)
-        directories.putBack.insert(store)
-        directories.stranded = roles.witness
+        simulation.countErrors(simulation.swapDisk(copy.volume, on: roles.restored).disk)
+        directories.rolledBack.insert(store)
+        directories.strandedWitness = roles.witness
         simulation.keptDown.insert(roles.witness)
         let stores = [(node: roles.restored, contents: restored), (node: roles.absent, contents: absent)]
         simulation.raftChecker.restored([store], SurvivingReplicas(stores, lost: [roles.witness], hasOlderCopy: true))
@@ -67,14 +67,14 @@ struct UnwitnessedRollback: SimulationComponent {
         } then: { isServing in
             guard isServing else { return fail("liveness", "a restored node and another do not serve") }
             restartSome(of: [roles.restored, roles.absent])
-            scheduler.after(some(.milliseconds(1), .seconds(2))) { bringBack(roles.witness) }
+            scheduler.after(randomTime(.milliseconds(1), .seconds(2))) { bringBack(roles.witness) }
         }
     }
 
     private func bringBack(_ witness: NodeID) {
         simulation.keptDown.remove(witness)
         simulation.wait(for: .seconds(60), step: .milliseconds(20)) {
-            directories.stranded == nil && health.voteless == nil && processes.count == simulation.size
+            directories.strandedWitness == nil && health.missingVoter == nil && processes.count == simulation.size
         } then: { _ in
             faults.pausedUntil = now
         }

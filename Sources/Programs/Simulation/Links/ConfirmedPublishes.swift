@@ -9,9 +9,9 @@ final class ConfirmedPublishes {
 
     init(on channel: SimulatedChannel, onConfirmed: @escaping (UInt64) -> Void) {
         self.channel = channel
-        channel.ask(.confirmSelect(ConfirmSelect())) { _ in }
-        channel.onMethod = { [self] heard in
-            switch heard.method {
+        channel.ask(.confirmSelect(ConfirmSelect()))
+        channel.onMethod = { [self] incoming in
+            switch incoming.method {
             case .basicAck(let ack): take(ack.deliveryTag, multiple: ack.multiple).forEach(onConfirmed)
             case .basicNack(let nack): _ = take(nack.deliveryTag, multiple: nack.multiple)
             default: break

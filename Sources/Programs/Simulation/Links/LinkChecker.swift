@@ -37,10 +37,10 @@ final class LinkChecker {
         self.routes = routes
     }
 
-    private var isComparable: Bool { !hasLostHistory && simulation.queueChecker.abandoned.isEmpty }
+    private var isEnabled: Bool { !hasLostHistory && simulation.queueChecker.abandoned.isEmpty }
 
     private func queue(_ name: String) -> Queue? {
-        (simulation.topology.queue(name, vhost: "/")?.group ?? groups[name]).flatMap { queues[$0] }
+        (simulation.topology.queue(name)?.group ?? groups[name]).flatMap { queues[$0] }
     }
 
     func noteRunning(_ route: LinkRoute) {
@@ -56,7 +56,7 @@ final class LinkChecker {
 
     /// The messages that a link must deliver to its targets, in order. A shovel from the end of a stream may begin at
     /// any offset up to the stream's end at the time when the shovel was first seen running.
-    private func owed(by route: LinkRoute) -> ArraySlice<UInt64> {
+    private func expected(by route: LinkRoute) -> ArraySlice<UInt64> {
         let stored = queue(route.source)?.stored ?? []
         guard route.kind == .stream(start: nil) else { return stored[...] }
         let first = queue(route.targets[0])?.stored.first.flatMap { stored.firstIndex(of: $0) }
@@ -90,14 +90,14 @@ final class LinkChecker {
             queue.copies[number, default: 0] += 1
             if name == route.source { queue.live[id] = number }
         }
-        if name == route.source && isComparable { checkAcknowledgements(of: &queue, route) }
+        if name == route.source && isEnabled { checkAcknowledgements(of: &queue, route) }
         queues[entry.group] = queue
-        guard name != route.source, isComparable else { return true }
+        guard name != route.source, isEnabled else { return true }
         simulation.coverage.add(.linkMessage, UInt64(queue.stored.count - before))
         simulation.coverage.add(.linkRepeat, UInt64(repeats(in: entry)))
         if route.readsStream { simulation.coverage.add(.linkStreamRecord, UInt64(queue.stored.count - before)) }
         if route.component == .upstream { simulation.coverage.add(.linkFederated, UInt64(queue.stored.count - before)) }
-        let sent = owed(by: route)
+        let sent = expected(by: route)
         for index in before..<queue.stored.count where route.isExact {
             guard index >= sent.count || sent[sent.startIndex + index] != queue.stored[index] else { continue }
             let isRepeated = queue.stored[..<index].contains(queue.stored[index])
@@ -161,7 +161,7 @@ final class LinkChecker {
     var unfinishedWork: String? {
         for route in routes {
             guard let machine = queue(route.source)?.machine else { return "\(route.source) has no entries" }
-            if route.readsStream, isComparable {
+            if route.readsStream, isEnabled {
                 guard starts[route.name] != nil else { return "\(route.name) has never run" }
                 if let lost = shortfall(of: route.targets[0], route).filter({ $0.value > 0 }).keys.min() {
                     return "\(route.targets[0]) lacks message \(lost)"
@@ -177,14 +177,14 @@ final class LinkChecker {
     /// The number of copies of each message that a target still lacks.
     private func shortfall(of target: String, _ route: LinkRoute) -> [UInt64: Int] {
         var missing: [UInt64: Int] = [:]
-        for number in owed(by: route) { missing[number, default: 0] += 1 }
+        for number in expected(by: route) { missing[number, default: 0] += 1 }
         for number in confirmed where route.kind == .federatedExchange { missing[number] = 1 }
         return missing.merging((queue(target)?.copies ?? [:]).mapValues { -$0 }, uniquingKeysWith: +)
     }
 
     /// With all sources empty, each target must have stored every message at least as often as its source did.
-    func account() {
-        for route in routes where isComparable {
+    func checkFinalState() {
+        for route in routes where isEnabled {
             for target in route.targets {
                 let missing = shortfall(of: target, route)
                 simulation.coverage.add(.linkDuplicate, UInt64(missing.values.reduce(0) { $0 + max(0, -$1) }))

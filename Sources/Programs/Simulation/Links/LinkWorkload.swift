@@ -72,7 +72,7 @@ final class LinkWorkload {
         for route in routes {
             let methods = declarations(for: route, in: topology)
             if !methods.isEmpty, let channel = process.clients.openChannel() {
-                for method in methods { channel.ask(method) { _ in } }
+                for method in methods { channel.ask(method) }
                 channel.close {}
             }
             let status = process.broker.loop.linkSupervisor?.statuses.first { $0.id == route.id }
@@ -101,7 +101,7 @@ final class LinkWorkload {
 
     private func declarations(for route: LinkRoute, in topology: Topology) -> [Method] {
         var methods: [Method] = []
-        for name in route.queues where topology.queue(name, vhost: "/") == nil {
+        for name in route.queues where topology.queue(name) == nil {
             var arguments: FieldTable = [
                 "x-queue-type": name == route.source && route.readsStream ? "stream" : "quorum"
             ]
@@ -134,7 +134,7 @@ final class LinkWorkload {
 
     private func interfere(on process: SimulatedProcess) {
         sockets.removeAll { !$0.isOpen }
-        let route = routes[Int(random.next(below: UInt64(routes.count)))]
+        let route = random.pick(from: routes)
         switch random.next(below: 7) {
         case 0: _ = process.broker.loop.linkSupervisor?.restart(route.id)
         case 2 where route.kind == .federatedExchange:
@@ -170,7 +170,7 @@ final class LinkWorkload {
     ///
     /// - Parameter needs: the queue that must exist first, if it is another one.
     private func channel(for queue: String, needs: String? = nil, on process: SimulatedProcess) -> SimulatedChannel? {
-        if channels[queue]?.isOpen != true, process.broker.oldestTopology.queue(needs ?? queue, vhost: "/") != nil {
+        if channels[queue]?.isOpen != true, process.broker.oldestTopology.queue(needs ?? queue) != nil {
             channels[queue] = process.clients.openChannel()
         }
         return channels[queue].flatMap { $0.isOpen && $0.process === process ? $0 : nil }
@@ -210,11 +210,11 @@ final class LinkWorkload {
         if isWaiting { return toggleConsumer(of: queue, on: channel) }
         guard random.oneIn(3) else {
             // Single gets keep the target near its limit, so that space appears between two batches of a shovel.
-            for _ in 0..<12 { channel.ask(.basicGet(BasicGet(queue: queue, noAck: true))) { _ in } }
+            for _ in 0..<12 { channel.ask(.basicGet(BasicGet(queue: queue, noAck: true))) }
             return
         }
         subscribe(to: queue, on: channel)
-        channel.ask(.basicCancel(BasicCancel(consumerTag: "c"))) { _ in }
+        channel.ask(.basicCancel(BasicCancel(consumerTag: "c")))
     }
 
     /// Keeps a consumer waiting most of the time.
@@ -224,15 +224,15 @@ final class LinkWorkload {
             subscribe(to: queue, on: channel)
         } else if random.oneIn(4) {
             waitingConsumer = nil
-            channel.ask(.basicCancel(BasicCancel(consumerTag: "c"))) { _ in }
+            channel.ask(.basicCancel(BasicCancel(consumerTag: "c")))
         }
     }
 
     private func subscribe(to queue: String, on channel: SimulatedChannel) {
-        channel.onMethod = { [unowned channel] heard in
-            guard case .basicDeliver(let delivery) = heard.method else { return }
+        channel.onMethod = { [unowned channel] incoming in
+            guard case .basicDeliver(let delivery) = incoming.method else { return }
             channel.send(.basicAck(BasicAck(deliveryTag: delivery.deliveryTag)))
         }
-        channel.ask(.basicConsume(BasicConsume(queue: queue, consumerTag: "c"))) { _ in }
+        channel.ask(.basicConsume(BasicConsume(queue: queue, consumerTag: "c")))
     }
 }

@@ -14,7 +14,7 @@ final class MQTTApplication {
         /// Without retained messages, a clean session's SUBACK waits only for the other nodes.
         var wantsRetained = true
         var hasWill = false
-        /// Whether the client keeps subscribing to the next topic below `news/`, or publishes to the latest one.
+        /// Whether the client keeps subscribing to the next topic below `lastNewsTopic/`, or publishes to the latest one.
         var followsNews = false
         /// Whether the client never drops a connection that the broker has accepted.
         var isSteady = false
@@ -82,7 +82,7 @@ final class MQTTApplication {
             guard let connection else { return connect() }
             guard connection.isAccepted || simulation.now - connection.openedAt < .seconds(2) else { return drop() }
             connection.process.loop(after: .zero) { [unowned self] in
-                guard connection === self.connection, !loses(connection, rarity: 4) else { return }
+                guard connection === self.connection, !mayDrop(connection, rarity: 4) else { return }
                 for _ in 0...random.next(below: 3) { publish() }
                 subscribeToNews(on: connection)
                 if simulation.isDraining { subscribe() }
@@ -104,7 +104,7 @@ final class MQTTApplication {
         guard !processes.isEmpty, !profile.hasWill || workload.areSessionsSubscribed else { return }
         guard simulation.now >= sleepsUntil else { return }
         let neighbour = profile.racesUpdates ? workload.steadyConnection?.process : home.flatMap(simulation.process)
-        let process = neighbour ?? processes[Int(random.next(below: UInt64(processes.count)))]
+        let process = neighbour ?? random.pick(from: processes)
         process.loop(after: .zero) { [unowned self, unowned process] in
             // A session's version may change from one connection to the next.
             let version = profile.expires ? .v5 : MQTTVersion.allCases[Int(random.next(below: 3))]
@@ -130,7 +130,7 @@ final class MQTTApplication {
     }
 
     /// Drops the connection at random, and returns whether it did.
-    private func loses(_ connection: SimulatedMQTTConnection, rarity: UInt64 = 1) -> Bool {
+    private func mayDrop(_ connection: SimulatedMQTTConnection, rarity: UInt64 = 1) -> Bool {
         guard !simulation.isDraining, !profile.isSteady, random.oneIn(workload.stepsPerLoss * rarity) else {
             return false
         }
@@ -171,11 +171,11 @@ final class MQTTApplication {
 
     /// Every node has to learn of each new subscription before the next message for it.
     private func subscribeToNews(on connection: SimulatedMQTTConnection) {
-        guard profile.followsNews, isSubscribed, connection.isAccepted, !awaitsNews, workload.news < 900,
+        guard profile.followsNews, isSubscribed, connection.isAccepted, !awaitsNews, workload.lastNewsTopic < 900,
             !simulation.isDraining
         else { return }
         awaitsNews = true
-        let next = MQTTSubscription(Bytes("news/\(workload.news + 1)"), SubscriptionOptions(qos: .atLeastOnce))
+        let next = MQTTSubscription(Bytes("news/\(workload.lastNewsTopic + 1)"), SubscriptionOptions(qos: .atLeastOnce))
         connection.send { $0.writeSubscribe(.subscribe, 1_001, [next], connection.version) }
     }
 
@@ -196,13 +196,13 @@ final class MQTTApplication {
         else { return }
         repeat { lastPacketID = lastPacketID % 32 + 1 } while outgoing.contains { $0.packetID == lastPacketID }
         let own = profile.hasTopicPerConnection ? "\(profile.name)/\(attempt)" : profile.name
-        let topic = profile.followsNews ? "news/\(workload.news)" : own
+        let topic = profile.followsNews ? "news/\(workload.lastNewsTopic)" : own
         let number = checker.published(on: topic, connection: profile.hasWill ? attempt : nil)
         let new = Outgoing(packetID: lastPacketID, topic: topic, number: number)
         if profile.hasTopicPerConnection { workload.retainedValueIsChanging() }
         outgoing.append(new)
         send(new, on: connection, isDuplicate: false)
-        _ = loses(connection)
+        _ = mayDrop(connection)
     }
 
     private func send(_ item: Outgoing, on connection: SimulatedMQTTConnection, isDuplicate: Bool) {
@@ -223,14 +223,14 @@ final class MQTTApplication {
     // MARK: Packets
 
     private func receive(_ packet: Packet, on connection: SimulatedMQTTConnection) throws(MQTTError) {
-        guard !loses(connection) else { return }
+        guard !mayDrop(connection) else { return }
         if packet.type == .connack || packet.type == .suback { log("gets \(packet.type.name)") }
         switch packet.type {
         case .connack: accepted(try Connack(packet, connection.version), connection)
         case .suback:
             guard try Suback(packet, connection.version).codes.allSatisfy({ !$0.isError }) else { return drop() }
             if awaitsNews {
-                workload.news += 1
+                workload.lastNewsTopic += 1
             } else if !profile.expires || expiries == workload.model.commuterExpiry.expiries {
                 checker.subscribed(profile)
             }
@@ -241,12 +241,12 @@ final class MQTTApplication {
         case .pubrel:
             let packetID = try Acknowledgement(packet, connection.version).packetID
             unreleased.remove(packetID)
-            if !loses(connection) { acknowledge(.pubcomp, packetID, on: connection) }
+            if !mayDrop(connection) { acknowledge(.pubcomp, packetID, on: connection) }
         case .puback, .pubrec, .pubcomp: answered(try Acknowledgement(packet, connection.version), connection)
         case .disconnect: drop()
         default: throw .violation("unexpected \(packet.type.name)")
         }
-        if connection === self.connection { _ = loses(connection) }
+        if connection === self.connection { _ = mayDrop(connection) }
     }
 
     private func accepted(_ answer: Connack, _ connection: SimulatedMQTTConnection) {
@@ -301,7 +301,7 @@ final class MQTTApplication {
             return
         }
         outgoing[index].isReleased = true
-        if !loses(connection) { acknowledge(.pubrel, answer.packetID, on: connection) }
+        if !mayDrop(connection) { acknowledge(.pubrel, answer.packetID, on: connection) }
     }
 
     private func received(_ packet: Publish, _ connection: SimulatedMQTTConnection) {
@@ -314,7 +314,7 @@ final class MQTTApplication {
         if packet.qos != .exactlyOnce || unreleased.insert(packet.packetID).inserted {
             checker.delivered(delivery, to: profile, isConnected: connection.socket.isConnected)
         }
-        guard packet.qos != .atMostOnce, !loses(connection) else { return }
+        guard packet.qos != .atMostOnce, !mayDrop(connection) else { return }
         acknowledge(packet.qos == .atLeastOnce ? .puback : .pubrec, packet.packetID, on: connection)
     }
 }

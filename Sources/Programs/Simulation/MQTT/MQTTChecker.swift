@@ -24,12 +24,12 @@ final class MQTTChecker {
         var filters: [String] = []
         var isPersistent = false
         var received: Set<Message> = []
-        var owed: Set<Message> = []
+        var expected: Set<Message> = []
         var packetIDs: [Message: UInt16] = [:]
         var highest: [String: UInt64] = [:]
         /// The subscriber must get the messages from this `Publication.position` on.
-        var owedFrom = UInt64.max
-        var hasSubscribedCalmly = false
+        var expectedFrom = UInt64.max
+        var wasStableAtSubscribe = false
         /// The expected messages that no fault can have delayed, so that no later message may overtake them.
         var urgent: Set<Message> = []
         /// The retained messages that had been acknowledged when the client subscribed.
@@ -45,7 +45,7 @@ final class MQTTChecker {
     private struct Publication {
         /// The number of earlier messages of all clients.
         let position: UInt64
-        let isCalm: Bool
+        let isStable: Bool
         /// The number of the publisher's connection, if that has a will.
         var connection: UInt64?
         var isAcknowledged = false
@@ -70,20 +70,20 @@ final class MQTTChecker {
     init(_ simulation: Simulation) { self.simulation = simulation }
 
     /// Whether the checks apply. They do not in a run that may lose committed entries.
-    var isComparable: Bool { !simulation.plan.disks.losesEntries && !simulation.options.losesRecords }
+    var isEnabled: Bool { !simulation.plan.disks.losesEntries && !simulation.options.losesRecords }
 
     /// Whether the nodes are undisturbed, and their gateways have had time to reconnect after a lost peer link.
-    private var isCalm: Bool {
+    private var isStable: Bool {
         guard !isOnePeerLinkCut else { return true }
         guard simulation.isUndisturbed else { return false }
         let since = Instant(nanoseconds: simulation.now.nanoseconds - Interval.seconds(1).nanoseconds)
         return simulation.processes.allSatisfy { one in
-            one.peers.allSatisfy { simulation.network.isCalm(one.node, $0, since: since) }
+            one.peers.allSatisfy { simulation.network.isStable(one.node, $0, since: since) }
         }
     }
 
     private func fail(_ invariant: String, _ detail: String) {
-        if isComparable { simulation.fail(invariant, detail) }
+        if isEnabled { simulation.fail(invariant, detail) }
     }
 
     /// The members of a shared subscription count as one subscriber.
@@ -100,9 +100,9 @@ final class MQTTChecker {
     }
 
     /// Runs a check in one second, unless the cluster has a fault now or then.
-    private func afterCalmSecond(_ check: @escaping () -> Void) {
-        guard isCalm else { return }
-        simulation.scheduler.after(.seconds(1)) { [unowned self] in if isCalm { check() } }
+    private func afterStableSecond(_ check: @escaping () -> Void) {
+        guard isStable else { return }
+        simulation.scheduler.after(.seconds(1)) { [unowned self] in if isStable { check() } }
     }
 
     // MARK: Sessions
@@ -116,7 +116,7 @@ final class MQTTChecker {
     func expectClosed(_ sockets: [SimulatedSocket], of name: String) {
         guard sockets.contains(where: \.isConnected) else { return }
         simulation.coverage.add(.mqttTakeover)
-        afterCalmSecond { [unowned self] in
+        afterStableSecond { [unowned self] in
             if sockets.contains(where: \.isConnected) { fail("one MQTT connection", "\(name) has two connections") }
         }
     }
@@ -124,23 +124,23 @@ final class MQTTChecker {
     func subscribing(_ profile: MQTTApplication.WorkloadProfile) {
         guard !profile.isPersistent else { return }
         subscribers[profile.name] = Subscriber(
-            filters: profile.subscriptions.map(\.filter), hasSubscribedCalmly: isCalm, retained: lastRetained)
+            filters: profile.subscriptions.map(\.filter), wasStableAtSubscribe: isStable, retained: lastRetained)
     }
 
     func subscribed(_ profile: MQTTApplication.WorkloadProfile) {
         guard !profile.isPersistent else {
-            // A topic below `news/` is used only after its SUBACK packet.
+            // A topic below `lastNewsTopic/` is used only after its SUBACK packet.
             let filters = profile.followsNews ? ["news/#"] : profile.subscriptions.map(\.filter)
             var subscriber = subscribers.removeValue(forKey: key(profile)) ?? Subscriber()
             subscriber.filters = filters
             subscriber.isPersistent = true
-            subscriber.owedFrom = min(subscriber.owedFrom, profile.expires ? published : 0)
+            subscriber.expectedFrom = min(subscriber.expectedFrom, profile.expires ? published : 0)
             subscribers[key(profile)] = subscriber
             return
         }
         guard var subscriber = subscribers[profile.name] else { return }
-        subscriber.owedFrom = published
-        if !isCalm { subscriber.hasSubscribedCalmly = false }
+        subscriber.expectedFrom = published
+        if !isStable { subscriber.wasStableAtSubscribe = false }
         subscriber.retained = subscriber.retained.filter { wants(subscriber, $0.key) }
         subscribers[profile.name] = subscriber
     }
@@ -148,7 +148,9 @@ final class MQTTChecker {
     func sessionEnded(_ name: String) { subscribers[name] = nil }
 
     func resumedExpiringSession() {
-        if subscribers[MQTTWorkload.commuter]?.owed.isEmpty == false { simulation.coverage.add(.mqttKeptUntilExpiry) }
+        if subscribers[MQTTWorkload.commuter]?.expected.isEmpty == false {
+            simulation.coverage.add(.mqttKeptUntilExpiry)
+        }
     }
 
     // MARK: Messages
@@ -164,7 +166,7 @@ final class MQTTChecker {
     }
 
     private func register(_ message: Message, connection: UInt64?) {
-        publications[message] = Publication(position: published, isCalm: isCalm, connection: connection)
+        publications[message] = Publication(position: published, isStable: isStable, connection: connection)
         published += 1
     }
 
@@ -173,17 +175,17 @@ final class MQTTChecker {
         if isRetained { lastRetained[topic] = max(lastRetained[topic] ?? 0, number) }
         publications[message]?.isAcknowledged = true
         checkNotSkipped(message)
-        owe(message, isUrgent: publications[message]?.isCalm == true && isCalm)
+        expect(message, isUrgent: publications[message]?.isStable == true && isStable)
     }
 
-    private func owe(_ message: Message, isUrgent: Bool) {
+    private func expect(_ message: Message, isUrgent: Bool) {
         guard let position = publications[message]?.position else { return }
         let names = subscribers.filter {
-            position >= $0.value.owedFrom && wants($0.value, message.topic) && !$0.value.received.contains(message)
+            position >= $0.value.expectedFrom && wants($0.value, message.topic) && !$0.value.received.contains(message)
         }
         for name in Array(names.keys) {
-            subscribers[name]?.owed.insert(message)
-            if isUrgent && subscribers[name]?.hasSubscribedCalmly == true { subscribers[name]?.urgent.insert(message) }
+            subscribers[name]?.expected.insert(message)
+            if isUrgent && subscribers[name]?.wasStableAtSubscribe == true { subscribers[name]?.urgent.insert(message) }
         }
     }
 
@@ -214,7 +216,7 @@ final class MQTTChecker {
             if message.number < least { fail("MQTT retained messages", "\(name) got \(message) instead of \(least)") }
             return
         }
-        subscriber.owed.remove(message)
+        subscriber.expected.remove(message)
         let isNew = subscriber.received.insert(message).inserted
         if cancelledWills[message] == true { fail("MQTT wills", "\(message) was published after a DISCONNECT packet") }
         subscriber.urgent.remove(message)
@@ -233,8 +235,8 @@ final class MQTTChecker {
 
     /// Checks for skipped messages. During a fault, the disconnection that permits a gap may follow later messages.
     private func checkForGap(before message: Message, _ name: String, _ subscriber: Subscriber, isConnected: Bool) {
-        let skipped = subscriber.owed.filter { $0.topic == message.topic && $0 < message }
-        guard let first = skipped.min(), !skipped.isDisjoint(with: subscriber.urgent) || isConnected && isCalm else {
+        let skipped = subscriber.expected.filter { $0.topic == message.topic && $0 < message }
+        guard let first = skipped.min(), !skipped.isDisjoint(with: subscriber.urgent) || isConnected && isStable else {
             return
         }
         fail("MQTT subscriptions", "\(name) did not get \(first), which was published after its SUBACK")
@@ -285,7 +287,7 @@ final class MQTTChecker {
     func cancelledWill(_ connection: UInt64, of name: String) {
         let will = Message(topic: "wills/\(name)", number: connection)
         cancelledWills[will] = false
-        afterCalmSecond { [unowned self] in
+        afterStableSecond { [unowned self] in
             cancelledWills[will] = true
             guard subscribers.values.contains(where: { $0.received.contains(will) }) else { return }
             fail("MQTT wills", "\(will) was published after a DISCONNECT packet")
@@ -295,19 +297,19 @@ final class MQTTChecker {
     func endedWithWill(_ connection: UInt64, of name: String) {
         let will = Message(topic: "wills/\(name)", number: connection)
         dueWills.insert(will)
-        if cancelledWills[will] == nil { owe(will, isUrgent: false) }
+        if cancelledWills[will] == nil { expect(will, isUrgent: false) }
     }
 
     // MARK: The final phase
 
     /// A message that has not arrived, and the invariant that fails if it never does.
     var missing: (invariant: String, detail: String)? {
-        guard isComparable else { return nil }
+        guard isEnabled else { return nil }
         for (name, subscriber) in subscribers.sorted(by: { $0.key < $1.key }) {
             if let topic = subscriber.retained.keys.min() {
                 return ("MQTT retained messages", "\(name) did not get the retained message of \(topic)")
             }
-            guard let message = subscriber.owed.min() else {
+            guard let message = subscriber.expected.min() else {
                 let outdated = lastRetained.filter {
                     wants(subscriber, $0.key) && subscriber.values[$0.key] ?? 0 < $0.value
                 }

@@ -23,7 +23,7 @@ final class MQTTStoreModel {
         machine.planted.activeBug = simulation.plant?.mqttBug
         machine.apply(entry, into: &effects)
         if machine.faults > 0 { simulation.fail("MQTT store", "\(entry.index) of \(group) is malformed") }
-        if simulation.mqtt?.checker.isComparable == true {
+        if simulation.mqtt?.checker.isEnabled == true {
             let before = commuterExpiry.expiries
             if let fault = expiry.follow(entry, machine) ?? commuterExpiry.follow(entry, machine) {
                 simulation.fail("MQTT session expiry", "at \(entry.index) of \(group), \(fault)")

@@ -46,8 +46,8 @@ final class MQTTWorkload {
     let model: MQTTStoreModel
     /// The mean number of steps after which a client loses its connection.
     let stepsPerLoss: UInt64
-    /// The last topic below `news/` for which a persistent session has got its SUBACK packet.
-    var news = 0
+    /// The last topic below `lastNewsTopic/` for which a persistent session has got its SUBACK packet.
+    var lastNewsTopic = 0
     private var applications: [MQTTApplication] = []
     private var sleeper: SleepingDevice?
 
@@ -111,8 +111,8 @@ final class MQTTWorkload {
 
     /// Waits until every client has received its messages, and the MQTT store is empty.
     func finish() {
-        guard checker.isComparable, simulation.topology.isEnabled(.mqtt) else { return }
-        simulation.reach("MQTT clients finish", within: .seconds(30)) {
+        guard checker.isEnabled, simulation.topology.isEnabled(.mqtt) else { return }
+        simulation.eventually("MQTT clients finish", within: .seconds(30)) {
             applications.lazy.compactMap(\.unfinishedWork).first
         }
         let deadline = simulation.now + .seconds(30)
@@ -120,9 +120,9 @@ final class MQTTWorkload {
             guard simulation.now < deadline else { return simulation.fail(missing.invariant, missing.detail) }
             simulation.advance(to: simulation.now + .milliseconds(50))
         }
-        simulation.reach("an offline MQTT session expires", within: .seconds(10)) {
+        simulation.eventually("an offline MQTT session expires", within: .seconds(10)) {
             model.expiry.session.map { "session \($0) remains" }
         }
-        simulation.reach("the MQTT store drains", within: .seconds(30)) { model.leftovers }
+        simulation.eventually("the MQTT store drains", within: .seconds(30)) { model.leftovers }
     }
 }

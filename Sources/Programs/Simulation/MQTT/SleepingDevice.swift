@@ -71,7 +71,7 @@ final class SleepingDevice {
     private func check(isPresent: Bool, expiries: ClosedRange<Int>) {
         unansweredAttempts -= 1
         defer { knownExpiries = expiries }
-        guard let known = knownExpiries, workload.checker.isComparable else { return }
+        guard let known = knownExpiries, workload.checker.isEnabled else { return }
         simulation.coverage.add(isPresent ? .mqttResumedInTime : .mqttExpiry)
         if !isPresent && expiries.upperBound == known.lowerBound {
             simulation.fail(

@@ -1,6 +1,6 @@
 import QuorumQueue
 
-struct CommandName: Hashable {
+struct CommandID: Hashable {
     var session: SessionID
     var sequence: UInt64
 }
@@ -8,17 +8,17 @@ struct CommandName: Hashable {
 /// The effects of one queue entry, sorted by kind.
 struct EntryEffects {
     /// The deliveries that answer `basic.get`.
-    var gets: [CommandName: Delivery] = [:]
+    var gets: [CommandID: Delivery] = [:]
     /// The answers to drains.
-    var drains: [CommandName: (through: UInt64, ready: UInt64)] = [:]
+    var drains: [CommandID: (through: UInt64, ready: UInt64)] = [:]
     /// Changes of the single active consumer: first the former one, then the new one.
     var activity: [(id: ConsumerID, isActive: Bool)] = []
     /// The conditional deletions whose conditions hold.
-    var sealed: Set<CommandName> = []
+    var sealed: Set<CommandID> = []
     /// The commands whose message or consumer was refused.
-    var refused: Set<CommandName> = []
+    var refused: Set<CommandID> = []
     /// The sessions that had commands in the entry.
-    var heard: Set<SessionID> = []
+    var activeSessions: Set<SessionID> = []
     /// Sessions that the leader's commands closed.
     var closed: [SessionID] = []
     /// The deliveries in the middle of the entry, each with the number of gets and drains before it.
@@ -29,8 +29,8 @@ struct EntryEffects {
     var earlyDone = 0
     var earlyLimit = Int.max
     /// The messages that each edit has changed, as a mask.
-    var edits: [CommandName: UInt64] = [:]
-    var moveNumbers: [CommandName: UInt64] = [:]
+    var edits: [CommandID: UInt64] = [:]
+    var moveNumbers: [CommandID: UInt64] = [:]
     /// The deliveries at the end of the entry.
     var deliveries: [Delivery] = []
 
@@ -45,25 +45,25 @@ struct EntryEffects {
                 if index + 1 < effects.count, case .deliver(let delivery) = effects[index + 1],
                     delivery.consumer == ConsumerID(session: session, number: 0), delivery.firstNumber == number
                 {
-                    gets[CommandName(session: session, sequence: sequence)] = delivery
+                    gets[CommandID(session: session, sequence: sequence)] = delivery
                     index += 1
                 }
             case .outcome(let session, let sequence, .rejected), .outcome(let session, let sequence, .consumerRefused):
-                refused.insert(CommandName(session: session, sequence: sequence))
+                refused.insert(CommandID(session: session, sequence: sequence))
             case .outcome(let session, let sequence, .edited(let mask)):
-                edits[CommandName(session: session, sequence: sequence)] = mask
+                edits[CommandID(session: session, sequence: sequence)] = mask
             case .outcome(let session, let sequence, .moving(let number)):
-                edits[CommandName(session: session, sequence: sequence)] = 1
-                moveNumbers[CommandName(session: session, sequence: sequence)] = number
+                edits[CommandID(session: session, sequence: sequence)] = 1
+                moveNumbers[CommandID(session: session, sequence: sequence)] = number
             case .outcome(let session, let sequence, .sealed):
-                sealed.insert(CommandName(session: session, sequence: sequence))
+                sealed.insert(CommandID(session: session, sequence: sequence))
             case .outcome(let session, let sequence, .drained(let through, let ready)):
                 // A repeated command gets its old answer again.
                 guard sequence > applied[session] ?? 0 else { break }
-                drains[CommandName(session: session, sequence: sequence)] = (through, ready)
+                drains[CommandID(session: session, sequence: sequence)] = (through, ready)
             case .activity(let id, let isActive): activity.append((id, isActive))
             case .sessionClosed(let session): closed.append(session)
-            case .applied(let session, _): heard.insert(session)
+            case .applied(let session, _): activeSessions.insert(session)
             case .deliver(let delivery) where delivery.consumer.number == 0 && delivery.history.death != nil:
                 // A copy of a blocked dead letter changes nothing.
                 break

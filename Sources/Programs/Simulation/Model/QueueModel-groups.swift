@@ -85,7 +85,7 @@ extension QueueModel {
     }
 
     mutating func revive(_ parked: Message, at position: UInt64) {
-        letters.noteLife(of: parked)
+        deadLetters.notePossibleDeath(of: parked)
         var message = Message(stamp: parked.stamp, wasDelivered: true, priority: parked.priority, isReturned: true)
         message.group = parked.group
         message.isMarked = parked.isMarked
@@ -96,7 +96,7 @@ extension QueueModel {
     // MARK: Deliveries
 
     /// Returns the invariant that forbids another delivery from a group, apart from the rates.
-    private func objection(toServing group: UInt32) -> String? {
+    private func violation(ifServing group: UInt32) -> String? {
         if work.pausedUntil > time { return "pauses" }
         let limit = Int(rules.limits.maxUnacknowledged)
         if limit != 0, live.values.count(where: { $0.isHeld && !$0.hasEnded }) >= limit {
@@ -106,16 +106,17 @@ extension QueueModel {
     }
 
     /// Returns the invariant that forbids the delivery of a message now, apart from the rates.
-    mutating func objection(toAssigning position: UInt64, toOperator: Bool) -> String? {
+    mutating func violation(ifAssigning position: UInt64, toOperator: Bool) -> String? {
         guard work.isUsed, let message = live[position] else { return nil }
         if message.hasEnded { return "dead letters" }
         if message.reservation != nil { return "reservations" }
-        if !toOperator, let invariant = objection(toServing: message.group) { return invariant }
+        if !toOperator, let invariant = violation(ifServing: message.group) { return invariant }
         guard message.group != 0 else { return nil }
         for (older, other) in live where other.group == message.group && isReady(other) {
             guard (other.place ?? older) < (message.place ?? position) else { continue }
             // The model learns only after the entry which messages have expired or were dropped.
-            let mayDie = objection(to: .expired, of: other) == nil || objection(to: .maxlen, of: other) == nil
+            let mayDie =
+                blockingReason(for: .expired, of: other) == nil || blockingReason(for: .maxlen, of: other) == nil
             guard mayDie, mayHaveLeft(older) else { return "group order" }
         }
         return nil
@@ -131,7 +132,7 @@ extension QueueModel {
     }
 
     mutating func checkAssignment(of message: Message, at position: UInt64, toOperator: Bool) {
-        if let invariant = objection(toAssigning: position, toOperator: toOperator) {
+        if let invariant = violation(ifAssigning: position, toOperator: toOperator) {
             fail(invariant, "message \(message.stamp.message) of group \(message.group) was delivered")
         }
         if !toOperator { work.assigned.append(message.group) }
@@ -162,7 +163,7 @@ extension QueueModel {
         }
         guard hasEarnedDelivery(work.queueRate, rules.limits.rate) else { return }
         let eligible = Set(live.values.lazy.map(\.group)).filter { group in
-            live.values.contains { $0.group == group && isReady($0) } && objection(toServing: group) == nil
+            live.values.contains { $0.group == group && isReady($0) } && violation(ifServing: group) == nil
                 && (group == 0 || hasEarnedDelivery(work.groupRates[group], groupRate))
         }
         guard let group = eligible.min() else { return }

@@ -20,11 +20,11 @@ extension QueueModel {
     ///
     /// - Returns: whether the message is still waiting, and may have been delivered speculatively to this consumer.
     mutating func noteFirstDelivery(of message: UInt64, to tag: String, at receiver: Receiver) -> Bool {
-        func isMeant(_ id: ConsumerID) -> Bool {
+        func isIntended(_ id: ConsumerID) -> Bool {
             consumers[id]?.tag == tag && consumers[id]?.isAttached == true
                 && Receiver(node: id.session.gateway.node, incarnation: id.session.incarnation) == receiver
         }
-        if let (id, numbers) = work.lookahead.reserved, isMeant(id) {
+        if let (id, numbers) = work.lookahead.reserved, isIntended(id) {
             for position in numbers.compactMap({ consumers[id]?.held[$0] })
             where live[position]?.stamp.message == message {
                 work.lookahead.promised[position] = id
@@ -33,7 +33,7 @@ extension QueueModel {
         // A queue for dead letters can get a message more than once, so another process may have had an earlier copy.
         guard !wasGiven(message, to: receiver.node, receiver.incarnation),
             let (id, limit) = work.lookahead.limits.first(where: {
-                isMeant($0.key) && (!rules.singleActiveConsumer || active.id == $0.key)
+                isIntended($0.key) && (!rules.singleActiveConsumer || active.id == $0.key)
             }),
             rules.singleActiveConsumer || attachedConsumers.count == 1,
             let position = nextWaiting(limit).first(where: {

@@ -5,21 +5,21 @@ struct RetryRecords {
     /// The time at which the last back-off ends.
     var backOffEnd: UInt64 = 0
     /// The last refused dead letter of each session, until the session has heard of the refusal.
-    var refusedLetters: [SessionID: UInt64] = [:]
+    var refusedDeadLetters: [SessionID: UInt64] = [:]
 
     mutating func noteHeard(by session: SessionID, through sequence: UInt64) {
-        if let refused = refusedLetters[session], refused <= sequence { refusedLetters[session] = nil }
+        if let refused = refusedDeadLetters[session], refused <= sequence { refusedDeadLetters[session] = nil }
     }
 }
 
 // The invariants of retries, from machine version 6 on: they keep their order, and a poison message is given up.
 extension QueueModel {
-    func isSuspect(_ message: Message) -> Bool { rules.deliveryLimit.map { message.losses > $0 / 2 } ?? false }
+    func isPoisonCandidate(_ message: Message) -> Bool { rules.deliveryLimit.map { message.losses > $0 / 2 } ?? false }
 
     mutating func noteLoss(of position: UInt64) {
         guard behaviour.isolatesPoisonMessages, var message = live[position] else { return }
         if let limit = rules.deliveryLimit {
-            if isSuspect(message) { message.failures = max(message.failures, limit / 2) }
+            if isPoisonCandidate(message) { message.failures = max(message.failures, limit / 2) }
             message.lossesUnderLimit += 1
         }
         message.losses += 1
@@ -42,7 +42,7 @@ extension QueueModel {
     }
 
     /// Returns the invariant that forbids `count` more deliveries to a consumer, despite its free capacity.
-    func objection(toGiving count: Int, to consumer: Consumer) -> String? {
+    func violation(ifGiving count: Int, to consumer: Consumer) -> String? {
         if isPaused(consumer) { return "one suspect at a time" }
         guard retries.backOffEnd > time else { return nil }
         let waiting = live.values.count { $0.isBackedOff && $0.due > time && $0.reservation == nil }
@@ -60,13 +60,13 @@ extension QueueModel {
     /// Checks one message that a consumer is about to get.
     mutating func checkRetry(of message: Message, number: UInt64, to id: ConsumerID) {
         guard let consumer = consumers[id] else { return }
-        if let invariant = objection(toGiving: 1, to: consumer) {
+        if let invariant = violation(ifGiving: 1, to: consumer) {
             fail(invariant, "\(id) was given message \(message.stamp.message) while it had to wait")
         }
         if let limit = rules.deliveryLimit, Int(message.lossesUnderLimit) >= Int(limit) + 2 {
             fail("poison messages", "message \(message.stamp.message) outlived \(message.losses) consumers")
         }
-        if isSuspect(message), consumer.poisonCandidate.flatMap({ consumer.held[$0.number] }) == nil {
+        if isPoisonCandidate(message), consumer.poisonCandidate.flatMap({ consumer.held[$0.number] }) == nil {
             let end = time + QueueRules.isolationTime
             consumers[id]?.poisonCandidate = (number, end)
         }
@@ -75,13 +75,13 @@ extension QueueModel {
     /// Checks that a dead letter does not overtake a refused one.
     ///
     /// - Returns: whether the dead letter had to be refused to keep that order.
-    mutating func checkLetterOrder(
+    mutating func checkDeadLetterOrder(
         _ options: PublishOptions, _ session: SessionID, _ sequence: UInt64, isRefused: Bool
     ) -> Bool {
         guard options.isDeadLetter, rules.overflow == .rejectPublish else { return false }
-        let isBehindRefusal = behaviour.keepsDeadLettersInOrder && retries.refusedLetters[session] != nil
+        let isBehindRefusal = behaviour.keepsDeadLettersInOrder && retries.refusedDeadLetters[session] != nil
         if isRefused {
-            retries.refusedLetters[session] = sequence
+            retries.refusedDeadLetters[session] = sequence
         } else if isBehindRefusal {
             fail("ordered retries", "a dead letter of \(session) overtook a refused one")
         }

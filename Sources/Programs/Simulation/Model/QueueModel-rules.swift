@@ -24,7 +24,7 @@ extension QueueModel {
                     due.map { max(time, $0.milliseconds) } ?? time + retryDelay(after: message.failures - 10, reason)
                 message.isBackedOff = false
             } else if let limit = rules.deliveryLimit, message.failures > limit {
-                message.isSpent = true
+                message.isOverLimit = true
                 message.holdsGroup = !rules.hasDeadLetterExchange && concurrency(of: message.group) == 1
             } else {
                 message.due =
@@ -72,7 +72,7 @@ extension QueueModel {
 
     mutating func purge() {
         for (position, message) in live where message.reservation == nil {
-            guard case .waiting = message.location, message.death == nil, !message.isSpent else { continue }
+            guard case .waiting = message.location, message.death == nil, !message.isOverLimit else { continue }
             // Messages that had expired or exceeded the length limit are dead letters already.
             if message.expiry <= time, wait(of: position) != nil { continue }
             if behaviour.servesBeforeQueries, isDeadLetter(position) { continue }
@@ -92,14 +92,14 @@ extension QueueModel {
     // MARK: Dead letters
 
     /// Returns why the message cannot be dead-lettered for `reason`, or nil if it can.
-    func objection(to reason: DeathReason, of message: Message) -> String? {
+    func blockingReason(for reason: DeathReason, of message: Message) -> String? {
         switch reason {
         case .rejected: message.isRejected ? nil : "no consumer rejected it"
         case .expired: message.expiry <= time ? nil : "its TTL had \(message.expiry - time) ms left"
         case .maxlen:
             rules.overflow == .dropHead && (rules.maxLength != nil || rules.maxLengthBytes != nil)
                 ? nil : "the queue drops nothing"
-        case .deliveryLimit: message.isSpent ? nil : "it failed \(message.failures) times"
+        case .deliveryLimit: message.isOverLimit ? nil : "it failed \(message.failures) times"
         }
     }
 
@@ -107,27 +107,27 @@ extension QueueModel {
     mutating func reconcile() {
         var hasDropped = false
         // The lowest position is reported, whatever the order of the dictionary.
-        var worst: (position: UInt64, invariant: String, detail: String)?
+        var lowest: (position: UInt64, invariant: String, detail: String)?
         for (position, message) in live {
             let wait = wait(of: position)
             if case .held(let consumer, _) = message.location {
-                if wait != .held(consumer) { note("exclusive assignment", "\(consumer) lost it", position, &worst) }
+                if wait != .held(consumer) { note("exclusive assignment", "\(consumer) lost it", position, &lowest) }
                 continue
             }
             if message.reservation != nil {
-                if wait != .reserved { note("reservations", "it is no longer reserved", position, &worst) }
+                if wait != .reserved { note("reservations", "it is no longer reserved", position, &lowest) }
                 continue
             }
             switch wait {
-            case .reserved: note("reservations", "it should not be reserved", position, &worst)
+            case .reserved: note("reservations", "it should not be reserved", position, &lowest)
             case nil:
-                guard !rules.hasDeadLetterExchange, message.death == nil, !message.isSpent else {
-                    note("no loss", "it is gone", position, &worst)
+                guard !rules.hasDeadLetterExchange, message.death == nil, !message.isOverLimit else {
+                    note("no loss", "it is gone", position, &lowest)
                     continue
                 }
-                if objection(to: .expired, of: message) != nil {
-                    if let objection = objection(to: .maxlen, of: message) {
-                        note("no loss", "it is gone, but \(objection)", position, &worst)
+                if blockingReason(for: .expired, of: message) != nil {
+                    if let why = blockingReason(for: .maxlen, of: message) {
+                        note("no loss", "it is gone, but \(why)", position, &lowest)
                     }
                     hasDropped = true
                 }
@@ -135,28 +135,28 @@ extension QueueModel {
                 records.dropped += 1
             case .dead(let reason):
                 guard message.death == nil else { continue }
-                if let objection = objection(to: reason, of: message) {
-                    note("dead letters", "it was dead-lettered as \(reason), but \(objection)", position, &worst)
+                if let why = blockingReason(for: reason, of: message) {
+                    note("dead letters", "it was dead-lettered as \(reason), but \(why)", position, &lowest)
                 }
                 if reason == .maxlen { hasDropped = true }
                 live[position]?.death = reason
-            case .held(let consumer): note("exclusive assignment", "\(consumer) has it unseen", position, &worst)
+            case .held(let consumer): note("exclusive assignment", "\(consumer) has it unseen", position, &lowest)
             case .delayed:
-                if message.due < time { note("delays", "it is still delayed", position, &worst) }
+                if message.due < time { note("delays", "it is still delayed", position, &lowest) }
             case .ready:
-                if message.group == 0, let fault = order.objection(toWaiting: message, at: message.place ?? position) {
-                    note(fault, "it was skipped", position, &worst)
+                if message.group == 0, let fault = order.violation(ifWaiting: message, at: message.place ?? position) {
+                    note(fault, "it was skipped", position, &lowest)
                 }
-                if message.death != nil || message.isSpent {
-                    note("dead letters", "it waits for consumers again", position, &worst)
+                if message.death != nil || message.isOverLimit {
+                    note("dead letters", "it waits for consumers again", position, &lowest)
                 }
-                if message.due > time { note("delays", "it is ready too early", position, &worst) }
+                if message.due > time { note("delays", "it is ready too early", position, &lowest) }
             }
         }
-        if let worst, let message = live[worst.position] {
-            fail(worst.invariant, "message \(message.stamp.message): \(worst.detail)")
-        } else if let worst {
-            fail(worst.invariant, worst.detail)
+        if let lowest, let message = live[lowest.position] {
+            fail(lowest.invariant, "message \(message.stamp.message): \(lowest.detail)")
+        } else if let lowest {
+            fail(lowest.invariant, lowest.detail)
         }
         checkLength(hasDropped: hasDropped)
     }
@@ -175,9 +175,9 @@ extension QueueModel {
 
     private func note(
         _ invariant: String, _ detail: String, _ position: UInt64,
-        _ worst: inout (position: UInt64, invariant: String, detail: String)?
+        _ lowest: inout (position: UInt64, invariant: String, detail: String)?
     ) {
-        if worst.map({ position < $0.position }) ?? true { worst = (position, invariant, detail) }
+        if lowest.map({ position < $0.position }) ?? true { lowest = (position, invariant, detail) }
     }
 
     /// Checks that a `drop-head` queue keeps its length limit, and drops no more than necessary.
@@ -192,7 +192,7 @@ extension QueueModel {
     }
 
     /// Checks that a queue's own dead letters do not make it refuse an incoming one, from machine version 5 on.
-    mutating func checkRefusal(ofLetter stamp: MessageStamp) {
+    mutating func checkRefusal(ofDeadLetter stamp: MessageStamp) {
         guard behaviour.recordsLengths, rules.maxLengthBytes == nil, let limit = rules.maxLength else { return }
         let alive = live.values.count { $0.death == nil }
         if alive < limit {
@@ -272,12 +272,12 @@ extension QueueModel {
             fail("delivery count", "\(name) failed \(message.failures) times, not \(history.deliveryCount)")
         }
         if let reason = history.death {
-            if message.death == nil, let objection = objection(to: reason, of: message) {
-                fail("dead letters", "\(name) was dead-lettered as \(reason), but \(objection)")
+            if message.death == nil, let why = blockingReason(for: reason, of: message) {
+                fail("dead letters", "\(name) was dead-lettered as \(reason), but \(why)")
             }
             return
         }
-        if message.death != nil || message.isSpent { fail("dead letters", "\(name) was delivered again") }
+        if message.death != nil || message.isOverLimit { fail("dead letters", "\(name) was delivered again") }
         if message.wasDelivered != history.redelivered { fail("redelivered flag", "\(name): \(history.redelivered)") }
         if message.expiry < time { fail("time to live", "\(name) was delivered \(time - message.expiry) ms late") }
         if message.due > time { fail("delays", "\(name) was delivered \(message.due - time) ms early") }
@@ -313,7 +313,7 @@ struct ReadyOrder {
     }
 
     /// Returns the invariant that a message violates by still being ready after the entry's deliveries.
-    func objection(toWaiting message: QueueModel.Message, at position: UInt64) -> String? {
+    func violation(ifWaiting message: QueueModel.Message, at position: UInt64) -> String? {
         if let lowestGiven, message.priority > lowestGiven { return "priorities" }
         guard message.isReturned, let lowestFresh, message.priority >= lowestFresh.priority,
             position < lowestFresh.position

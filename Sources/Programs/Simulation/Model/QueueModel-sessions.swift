@@ -3,29 +3,29 @@ import QuorumQueue
 
 extension QueueModel {
     /// Deduplicates a command, and returns how many of its trailing sequence numbers are new.
-    mutating func accept(_ command: Command, _ turn: inout Turn, _ closed: inout [SessionID]) -> Int {
-        guard let session = turn.session, !turn.isRefused, !command.isLeaderOnly else { return 0 }
-        if isSealed && turn.sequence + UInt64(command.count) > (sessions[session] ?? 0) + 1 {
-            turn.isRefused = true
+    mutating func accept(_ command: Command, _ cursor: inout BatchCursor, _ closed: inout [SessionID]) -> Int {
+        guard let session = cursor.session, !cursor.isRefused, !command.isLeaderOnly else { return 0 }
+        if isSealed && cursor.sequence + UInt64(command.count) > (sessions[session] ?? 0) + 1 {
+            cursor.isRefused = true
             return 0
         }
         guard let last = sessions[session] else {
-            guard command == .open, turn.sequence == 1, isOpened(session, &closed) else {
-                turn.isRefused = true
+            guard command == .open, cursor.sequence == 1, isOpened(session, &closed) else {
+                cursor.isRefused = true
                 return 0
             }
             sessions[session] = 1
-            turn.sequence = 2
+            cursor.sequence = 2
             return 0
         }
-        guard turn.sequence <= last + 1 else {
-            turn.isRefused = true
+        guard cursor.sequence <= last + 1 else {
+            cursor.isRefused = true
             return 0
         }
-        turn.sequence += UInt64(command.count)
-        guard turn.sequence > last + 1 else { return 0 }
-        sessions[session] = turn.sequence - 1
-        return Int(turn.sequence - last - 1)
+        cursor.sequence += UInt64(command.count)
+        guard cursor.sequence > last + 1 else { return 0 }
+        sessions[session] = cursor.sequence - 1
+        return Int(cursor.sequence - last - 1)
     }
 
     private mutating func isOpened(_ session: SessionID, _ closed: inout [SessionID]) -> Bool {
@@ -71,8 +71,8 @@ extension QueueModel {
     }
 
     /// Closes the sessions in `closed` that one leader command ends. Sessions opened after it stay in the list.
-    private mutating func takeClosed(_ closed: inout [SessionID], where isMeant: (SessionID) -> Bool) {
-        let meant = closed.filter { sessions[$0] != nil && isMeant($0) }
+    private mutating func takeClosed(_ closed: inout [SessionID], where isIntended: (SessionID) -> Bool) {
+        let meant = closed.filter { sessions[$0] != nil && isIntended($0) }
         for session in meant { close(session) }
         closed.removeAll { meant.contains($0) }
     }
@@ -114,8 +114,8 @@ extension QueueModel {
             for position in take(numbers, from: ConsumerID(session: session, number: number)) { discard(position) }
         case .return(let number, let numbers, .lost):
             requeueRemaining(numbers, by: ConsumerID(session: session, number: number))
-        case .blocked(let number, let letters):
-            consumers[ConsumerID(session: session, number: number)]?.blocked = letters.count
+        case .blocked(let number, let deadLetters):
+            consumers[ConsumerID(session: session, number: number)]?.blocked = deadLetters.count
         case .return(let number, let numbers, let reason):
             for position in take(numbers, from: ConsumerID(session: session, number: number)) {
                 requeue(position, reason)
@@ -217,11 +217,11 @@ extension QueueModel {
         }
         if work.lookahead.reserved?.consumer == consumer { releaseReserved(isLost: true) }
         let held = take(numbers, from: consumer)
-        let suspects = Set(held.filter { live[$0].map(isSuspect) ?? false })
+        let candidates = Set(held.filter { live[$0].map(isPoisonCandidate) ?? false })
         let hasTriedAll = !behaviour.replacesLostConsumers || consumer.number == 0
         for position in held {
             if !hasTriedAll { noteLoss(of: position) }
-            let hasFailed = hasTriedAll || (suspects.isEmpty ? position == held.first : suspects.contains(position))
+            let hasFailed = hasTriedAll || (candidates.isEmpty ? position == held.first : candidates.contains(position))
             requeue(position, hasFailed ? .failed : .unused)
         }
     }

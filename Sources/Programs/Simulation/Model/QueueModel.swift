@@ -27,7 +27,7 @@ struct QueueModel {
         var isBackedOff = false
         var isRejected = false
         /// Whether the message has exceeded the delivery limit.
-        var isSpent = false
+        var isOverLimit = false
         /// Whether an AMQP 1.0 receiver has added the annotation `SimulatedAMQP10Receiver.mark`.
         var isMarked = false
         /// The reason for dead-lettering, once the message is known to be a dead letter.
@@ -44,7 +44,7 @@ struct QueueModel {
         var reservation: Reservation?
         var isHeld: Bool { if case .held = location { true } else { false } }
         /// Whether ordinary consumers can no longer get the message.
-        var hasEnded: Bool { isSpent || death != nil }
+        var hasEnded: Bool { isOverLimit || death != nil }
     }
 
     struct Consumer {
@@ -89,7 +89,7 @@ struct QueueModel {
 
     let group: GroupID
     /// Whether the queue receives dead letters, which may arrive in any order.
-    let takesLetters: Bool
+    let getsDeadLetters: Bool
     var machine = QueueMachine()
     /// The messages in the queue, by position (log index and ordinal within the entry).
     var live: [UInt64: Message] = [:]
@@ -121,7 +121,7 @@ struct QueueModel {
     var credit = CreditRecords()
     var retries = RetryRecords()
     var work = WorkRecords()
-    var letters = LetterRecords()
+    var deadLetters = DeadLetterRecords()
     var order = ReadyOrder()
     var active = ActiveConsumer()
     /// Whether the queue is being deleted, and accepts no more commands.
@@ -137,9 +137,9 @@ struct QueueModel {
     /// How many messages were ready and held after each entry.
     private(set) var counts: [(ready: Int, held: Int)] = []
 
-    init(_ group: GroupID, takesLetters: Bool) {
+    init(_ group: GroupID, getsDeadLetters: Bool) {
         self.group = group
-        self.takesLetters = takesLetters
+        self.getsDeadLetters = getsDeadLetters
     }
 
     var applied: LogIndex { machine.appliedIndex }
@@ -147,7 +147,7 @@ struct QueueModel {
     var time: UInt64 { machine.time.milliseconds }
     /// The number of messages still to be consumed. Without a dead-letter exchange, those over the delivery limit wait
     /// for an operator instead.
-    var owedCount: Int {
+    var unconsumedCount: Int {
         rules.hasDeadLetterExchange ? live.count : live.values.count { !$0.hasEnded || $0.reservation != nil }
     }
 
@@ -170,7 +170,7 @@ struct QueueModel {
     // MARK: Applying
 
     /// The progress through one session's batch of commands.
-    struct Turn {
+    struct BatchCursor {
         var session: SessionID?
         /// The number of the next command.
         var sequence: UInt64 = 0
@@ -179,7 +179,7 @@ struct QueueModel {
 
     /// - Parameter identify: returns the number of a stamped message in this queue, or nil if there is none.
     mutating func apply(_ entry: Entry, identify: (MessageStamp) -> UInt64?) {
-        letters.beginEntry()
+        deadLetters.beginEntry()
         (work.stored, work.assigned) = ([], [])
         work.jobs.events = []
         let replay = work.jobs.isUsed ? EntryReplay(machine: machine, entry: entry) : nil
@@ -198,7 +198,7 @@ struct QueueModel {
         let bodies = entry.bodies
         entry.headers.withUnsafeBytes { headers in
             var reader = CommandReader(headers)
-            var turn = Turn()
+            var cursor = BatchCursor()
             var ordinal = 0
             while let command = try? reader.next() {
                 if let replay, !reported.early.isEmpty {
@@ -206,14 +206,14 @@ struct QueueModel {
                 }
                 switch command {
                 case .session(let id, let first, let lowWater):
-                    turn = Turn(session: id, sequence: first)
+                    cursor = BatchCursor(session: id, sequence: first)
                     retries.noteHeard(by: id, through: lowWater)
                 case .enqueue(let run):
-                    let accepted = accept(command, &turn, &reported.closed)
+                    let accepted = accept(command, &cursor, &reported.closed)
                     for index in run.count - accepted..<run.count {
-                        guard let location = table[ordinal + index], let session = turn.session else { continue }
-                        let sequence = turn.sequence - UInt64(run.count - index)
-                        let name = CommandName(session: session, sequence: sequence)
+                        guard let location = table[ordinal + index], let session = cursor.session else { continue }
+                        let sequence = cursor.sequence - UInt64(run.count - index)
+                        let name = CommandID(session: session, sequence: sequence)
                         let job = run.job(in: headers).map { step($0, of: run, endingAt: reader.offset, replay) }
                         // The queue makes room before a replacement takes its place ahead of other messages.
                         if job?.header.action == .replace { deliverEarly(&reported) }
@@ -225,8 +225,8 @@ struct QueueModel {
                     // Before version 7, a delayed message was accepted without a look at the length limit.
                     if run.options.delay ?? 0 == 0 || behaviour.limitsDelayedMessages { deliverEarly(&reported) }
                 default:
-                    let isNew = accept(command, &turn, &reported.closed) > 0
-                    if isNew, let session = turn.session { reviewReserved(before: command, of: session) }
+                    let isNew = accept(command, &cursor, &reported.closed) > 0
+                    if isNew, let session = cursor.session { reviewReserved(before: command, of: session) }
                     // The messages before an ordered command are delivered before it runs.
                     if behaviour.servesBeforeQueries, command.isOrdered {
                         deliverEarly(&reported)
@@ -234,8 +234,8 @@ struct QueueModel {
                     }
                     if case .share = command { deliverEarly(&reported) }
                     if command.isLeaderOnly { perform(leaders: command, &reported.closed) }
-                    guard isNew, let session = turn.session else { continue }
-                    let name = CommandName(session: session, sequence: turn.sequence - 1)
+                    guard isNew, let session = cursor.session else { continue }
+                    let name = CommandID(session: session, sequence: cursor.sequence - 1)
                     if reported.gets[name] != nil { reported.answersDone += 1 }
                     perform(command, session, get: reported.gets[name], isRefused: reported.refused.contains(name))
                     perform(edit: command, mask: reported.edits[name] ?? 0, number: reported.moveNumbers[name] ?? 0)
@@ -261,7 +261,7 @@ struct QueueModel {
     /// Applies the deliveries at the end of an entry, and checks the resulting state.
     private mutating func finish(_ reported: EntryEffects) {
         if let delivery = reported.early.first?.delivery {
-            let invariant = objection(toAssigning: delivery.position, toOperator: false) ?? "exclusive assignment"
+            let invariant = violation(ifAssigning: delivery.position, toOperator: false) ?? "exclusive assignment"
             fail(invariant, "\(delivery.consumer) was given \(delivery.index), which is not allowed")
         }
         replaceSuspendedActive()
@@ -299,10 +299,10 @@ struct QueueModel {
     /// Applies the deliveries that the queue has made in the middle of the entry, such as before it refuses a message.
     /// The effects do not say when they happened, so each is applied as soon as it is possible.
     private mutating func deliverEarly(_ reported: inout EntryEffects) {
-        if !reported.early.isEmpty || hasActiveGivenBack(reported) { replaceSuspendedActive() }
+        if !reported.early.isEmpty || wasActiveReplaced(reported) { replaceSuspendedActive() }
         while let (answers, delivery) = reported.early.first, answers <= reported.answersDone, isPossible(delivery) {
             guard reported.earlyDone < reported.earlyLimit else { return }
-            guard objection(toAssigning: delivery.position, toOperator: false) == nil else { return }
+            guard violation(ifAssigning: delivery.position, toOperator: false) == nil else { return }
             reported.earlyDone += Int(delivery.count)
             reported.early.removeFirst()
             deliver(delivery, isLast: false)
@@ -311,9 +311,9 @@ struct QueueModel {
 
     /// Whether the single active consumer of an unreachable node has lost its messages without a new delivery, as
     /// happens if they have expired. Messages that the consumer itself returns in this entry do not count.
-    private mutating func hasActiveGivenBack(_ reported: EntryEffects) -> Bool {
+    private mutating func wasActiveReplaced(_ reported: EntryEffects) -> Bool {
         guard rules.singleActiveConsumer, let id = active.id, suspended.contains(id.session),
-            !reported.heard.contains(id.session)
+            !reported.activeSessions.contains(id.session)
         else { return false }
         let held = Array((consumers[id]?.held ?? [:]).values)
         return held.contains { position in wait(of: position).map { $0 != .held(id) } ?? false }
@@ -322,7 +322,7 @@ struct QueueModel {
     private func isPossible(_ delivery: Delivery) -> Bool {
         guard let consumer = consumers[delivery.consumer], consumer.isAttached,
             !suspended.contains(delivery.consumer.session),
-            Int(delivery.count) <= consumer.capacity, objection(toGiving: Int(delivery.count), to: consumer) == nil,
+            Int(delivery.count) <= consumer.capacity, violation(ifGiving: Int(delivery.count), to: consumer) == nil,
             !rules.singleActiveConsumer || active.yields(to: delivery.consumer, of: consumer.priority, rules, consumers)
         else { return false }
         return delivery.ordinals.allSatisfy {
@@ -346,7 +346,7 @@ struct QueueModel {
     // MARK: Messages
 
     private mutating func enqueue(
-        _ position: UInt64, _ body: Bytes, _ options: PublishOptions, _ job: JobStep?, _ name: CommandName,
+        _ position: UInt64, _ body: Bytes, _ options: PublishOptions, _ job: JobStep?, _ name: CommandID,
         isRefused: Bool, identify: (MessageStamp) -> UInt64?
     ) {
         if options.priority != nil || options.expiration != nil || options.delay != nil || options.publishingID != nil {
@@ -366,15 +366,15 @@ struct QueueModel {
         // Moved messages keep their order as dead letters do, except delayed ones, which are never refused for length.
         let isBehindRefusal =
             !(isMoved && options.delay != nil)
-            && checkLetterOrder(options, name.session, name.sequence, isRefused: isRefused)
+            && checkDeadLetterOrder(options, name.session, name.sequence, isRefused: isRefused)
         if let id = options.publishingID {
             // A duplicate is dropped and confirmed.
             if numbered.knows(id) { return }
             if !isRefused { numbered.record(id) }
         }
-        if takesLetters {
+        if getsDeadLetters {
             // A message can die more than once. `DeadLetterCheck` looks for duplicates.
-        } else if letters.refused.contains(stamp.message) || isMoved && work.jobs.erased.contains(number) {
+        } else if deadLetters.refused.contains(stamp.message) || isMoved && work.jobs.erased.contains(number) {
             // A publisher may resend a refused message that was dead-lettered, and a move may resend a deleted message.
         } else if let known = fates[stamp.message] {
             guard case .refused? = known else { return fail("dedup", "message \(stamp.message) was stored twice") }
@@ -401,19 +401,19 @@ struct QueueModel {
             if acceptsAll && !mayRefuse(options) {
                 fail("length limits", "message \(stamp.message) was refused by a queue that should accept it")
             }
-            if options.isDeadLetter && !isBehindRefusal { checkRefusal(ofLetter: stamp) }
+            if options.isDeadLetter && !isBehindRefusal { checkRefusal(ofDeadLetter: stamp) }
             guard rules.overflow == .rejectPublishDeadLetter && rules.hasDeadLetterExchange else {
                 if rules.overflow == .rejectPublishDeadLetter && !options.isKept { records.dropped += 1 }
                 if !(isMoved && work.jobs.erased.contains(number)) { fates[number] = .some(.refused) }
                 return
             }
             message.death = .maxlen
-            letters.refused.insert(stamp.message)
+            deadLetters.refused.insert(stamp.message)
         }
-        if takesLetters && !isRefused {
-            message.earlierDeaths = letters.noteStored(body, stamp, isNumbered: options.publishingID != nil)
+        if getsDeadLetters && !isRefused {
+            message.earlierDeaths = deadLetters.noteStored(body, stamp, isNumbered: options.publishingID != nil)
         }
-        letters.noteLife(of: message)
+        deadLetters.notePossibleDeath(of: message)
         fates[stamp.message] = .some(nil)
         work.jobs.erased.remove(number)
         live[position] = message
@@ -425,7 +425,7 @@ struct QueueModel {
         fates[message.stamp.message] = fate
         if fate == .purged { work.jobs.erased.insert(message.stamp.message) }
         if fate == .purged || fate == .discarded && !message.hasEnded { records.dropped += 1 }
-        if fate == .deadLettered { letters.noteSettled(message) }
+        if fate == .deadLettered { deadLetters.noteSettled(message) }
     }
 
     /// The oldest message that makes the queue non-empty. Auto-ack deliveries count from machine version 4 on.

@@ -27,7 +27,7 @@ final class Incarnations: SimulationComponent {
     }
 
     /// Whether the node has started on another disk within the same clock unit. No real disk swap is that fast.
-    func isTooSoon(_ node: NodeID) -> Bool {
+    func isTooSoonAfterSwap(_ node: NodeID) -> Bool {
         let newest = newest[node]
         return newest == fromClock(of: node) && newest != simulation.volume(of: node).incarnation
     }

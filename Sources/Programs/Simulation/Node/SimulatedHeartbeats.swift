@@ -38,7 +38,7 @@ extension SimulatedProcess {
     private static let limits = PeerLinkLimits()
 
     /// Sends a heartbeat to every peer, ticks the failure detector, and closes the peer links of silent peers.
-    func pulse() {
+    func sendHeartbeats() {
         heartbeats.sequence += 1
         if loopTime.beginProbe(now: now) {
             loop(after: .zero) { [unowned self] in
@@ -58,7 +58,7 @@ extension SimulatedProcess {
                 receiver.receive(heartbeat, from: identity, over: stream)
             }
         }
-        watch { $0.tick(now: now, into: &$1) }
+        updateLiveness { $0.tick(now: now, into: &$1) }
         for peer in peers {
             guard let link = peerLinks[peer], case .suspected(.silence) = liveness.status(of: peer),
                 liveness.silence(of: peer, now: now) >= SimulatedProcess.limits.silentLinkTimeout
@@ -67,7 +67,7 @@ extension SimulatedProcess {
                 simulation.network.close(link, by: link.end(of: self))
             }
         }
-        thread(after: simulation.options.liveness.interval) { [unowned self] in pulse() }
+        thread(after: simulation.options.liveness.interval) { [unowned self] in sendHeartbeats() }
     }
 
     /// Returns the connection to a peer. It dials a new one if the peer has closed the old one, has restarted, or has
@@ -94,7 +94,7 @@ extension SimulatedProcess {
             refused[sender.store] != sender.incarnation
         else { return }
         if let frame = heartbeat.frame { heartbeats.witness.heard(frame: frame, from: sender) }
-        watch { $0.heartbeat(heartbeat, now: now, into: &$1) }
+        updateLiveness { $0.heartbeat(heartbeat, now: now, into: &$1) }
     }
 
     /// Ends the handshake of an accepted connection, and returns whether the connection is open.
@@ -110,7 +110,7 @@ extension SimulatedProcess {
     }
 
     /// Gives the failure detector an input, and hands its verdicts to the loop.
-    func watch(_ body: (inout NodeLiveness, inout [LivenessVerdict]) -> Void) {
+    func updateLiveness(_ body: (inout NodeLiveness, inout [LivenessVerdict]) -> Void) {
         var verdicts: [LivenessVerdict] = []
         body(&liveness, &verdicts)
         guard !verdicts.isEmpty else { return }
@@ -135,7 +135,7 @@ extension SimulatedProcess {
 
     /// Handles the reset of a connection by the kernel of a crashed peer.
     func peerReset(_ peer: NodeID, _ incarnation: Incarnation) {
-        watch { $0.linkReset(peer, incarnation, now: now, into: &$1) }
+        updateLiveness { $0.linkReset(peer, incarnation, now: now, into: &$1) }
     }
 }
 

@@ -162,7 +162,7 @@ final class SimulatedLogWriter {
     // MARK: The other threads
 
     /// Passes an event to the main loop, which is sometimes busy for a moment.
-    private func tell(mayBeLate: Bool = true, _ event: @escaping (NodeDriver) -> Void) {
+    private func notifyLoop(mayBeLate: Bool = true, _ event: @escaping (NodeDriver) -> Void) {
         let isLate = mayBeLate && !simulation.plan.load.isSteady && process.random.oneIn(4)
         lastEvent = max(lastEvent, now + .microseconds(isLate ? process.random.next(below: 3_000) : 5))
         process.loop(at: lastEvent) { [unowned process] in event(process.driver) }
@@ -209,16 +209,16 @@ extension SimulatedLogWriter: LogWriterShell {
         for (worker, own) in zip(process.workers, parts.dropFirst()) where !own.isEmpty {
             worker.add { [unowned self] in $0.shard.logCompleted(own, now: now) }
         }
-        if !parts[0].isEmpty { tell(mayBeLate: false) { $0.logCompleted(parts[0]) } }
+        if !parts[0].isEmpty { notifyLoop(mayBeLate: false) { $0.logCompleted(parts[0]) } }
     }
 
     func spaceChanged(_ space: LogSpace) {
         if space != .sufficient { simulation.coverage.add(space == .short ? .refusedSegment : .fullDisk) }
-        tell { $0.logSpaceChanged(space) }
+        notifyLoop { $0.logSpaceChanged(space) }
     }
 
     func askLiveness(of locations: [EntryLocation]) {
-        tell { [unowned self] driver in
+        notifyLoop { [unowned self] driver in
             driver.answerLiveness(of: locations) { [unowned self] answers in
                 counts.answered = counts.submitted
                 post { $0.reclaimOutcome = .answers(answers) }
@@ -231,7 +231,7 @@ extension SimulatedLogWriter: LogWriterShell {
         process.thread(after: wait) { [unowned self] in run(work) }
     }
 
-    func relocated(_ relocations: [Relocation]) { tell { $0.relocated(relocations) } }
+    func relocated(_ relocations: [Relocation]) { notifyLoop { $0.relocated(relocations) } }
     func retired(_ segments: [UInt32]) { for segment in segments { process.reader.forget(segment) } }
     func setPreparationUrgent(_ isUrgent: Bool) { isPreparationUrgent = isUrgent }
 
@@ -262,6 +262,6 @@ extension SimulatedLogWriter: LogWriterShell {
 
     func foundDamage(_ report: ScrubReport) {
         simulation.trace.note(process.node, "scrub found", UInt64(report.segment), UInt64(report.entries.count))
-        tell { $0.foundDamage(report) }
+        notifyLoop { $0.foundDamage(report) }
     }
 }

@@ -12,30 +12,31 @@ extension SimulatedProcess {
     // MARK: Admission
 
     /// Returns the reason to refuse a peer, or nil to admit it.
-    func refusal(of far: SimulatedProcess) -> PeerRefusal? {
+    func refusal(of remote: SimulatedProcess) -> PeerRefusal? {
         let peer = AuthenticatedPeer(
-            simulated: far.identity, cluster: far.driver.peers.clusterID, features: level.bits & far.level.bits,
-            found: far.level >= ClusterFeature.returningStores.level ? far.shard.histories.found : nil)
+            simulated: remote.identity, cluster: remote.driver.peers.clusterID,
+            features: level.bits & remote.level.bits,
+            found: remote.level >= ClusterFeature.returningStores.level ? remote.shard.histories.found : nil)
         let refusal = driver.peers.refusal(of: peer)
-        refused[far.shard.store] = refusal == nil ? nil : far.shard.incarnation
-        if refusal.map({ $0.code != .retired && $0.known == nil }) ?? shard.rollbacks.suspects(far.identity) {
+        refused[remote.shard.store] = refusal == nil ? nil : remote.shard.incarnation
+        if refusal.map({ $0.code != .retired && $0.known == nil }) ?? shard.rollbacks.suspects(remote.identity) {
             // The node's earlier acknowledgements no longer count.
-            simulation.raftChecker.restarted(far, at: self)
+            simulation.raftChecker.restarted(remote, at: self)
         }
         if let refusal { return refusal }
-        if !peers.contains(far.node) {
-            guard driver.peers.admits(peer, at: Self.address(of: far.node)) else {
+        if !peers.contains(remote.node) {
+            guard driver.peers.admits(peer, at: Self.address(of: remote.node)) else {
                 return PeerRefusal(.unknownNode, "")
             }
-            addPeer(far.node)
+            addPeer(remote.node)
         }
-        if let link = peerLinks[far.node], link.other(than: self).shard.store != far.shard.store,
-            case .up = liveness.status(of: far.node)
+        if let link = peerLinks[remote.node], link.other(than: self).shard.store != remote.shard.store,
+            case .up = liveness.status(of: remote.node)
         {
-            return .twice(far.node)
+            return .twice(remote.node)
         }
-        guard let known = liveness.incarnation(of: far.node), known > far.shard.incarnation else { return nil }
-        return .staleIncarnation(far.identity, by: known)
+        guard let known = liveness.incarnation(of: remote.node), known > remote.shard.incarnation else { return nil }
+        return .staleIncarnation(remote.identity, by: known)
     }
 
     /// Handles a peer's refusal of this process.
@@ -65,35 +66,35 @@ extension SimulatedProcess {
 
     private static func address(of node: NodeID) -> PeerAddress { PeerAddress(host: "\(node)", port: 1) }
 
-    private func meet(_ far: SimulatedProcess) {
+    private func meet(_ remote: SimulatedProcess) {
         // A node whose own disk was also rolled back cannot detect the peer's rollback.
-        if !simulation.directories.outdated.contains(node) && !shard.rollbacks.suspects(far.identity) {
-            simulation.raftChecker.linked(far)
+        if !simulation.directories.undetected.contains(node) && !shard.rollbacks.suspects(remote.identity) {
+            simulation.raftChecker.linked(remote)
             // Once a peer is admitted, it is too late to detect its rollback.
-            simulation.directories.outdated.remove(far.node)
+            simulation.directories.undetected.remove(remote.node)
         }
-        guard met[far.node] != far.identity else { return }
-        met[far.node] = far.identity
-        simulation.raftChecker.restarted(far, at: self)
+        guard met[remote.node] != remote.identity else { return }
+        met[remote.node] = remote.identity
+        simulation.raftChecker.restarted(remote, at: self)
     }
 
     // MARK: Links
 
     func peerLinkUp(_ link: VirtualPeerLink, _ report: Bytes) {
         let end = link.end(of: self)
-        let far = link.ends[1 - end]
+        let remote = link.ends[1 - end]
         guard !link.isBroken, !link.isClosed[end] else {
             link.isClosed[end] = true
             return
         }
-        if let old = peerLinks[far.node] { peerLinkDown(old) }
+        if let old = peerLinks[remote.node] { peerLinkDown(old) }
         link.isUp[end] = true
-        peerLinks[far.node] = link
-        simulation.trace.note(node, "link up", UInt64(far.node.rawValue), 0)
+        peerLinks[remote.node] = link
+        simulation.trace.note(node, "link up", UInt64(remote.node.rawValue), 0)
         for connection in link.connections { schedule(ConnectionWatchdog(), for: connection, of: link) }
-        meet(far)
-        watch { $0.connected(far.node, far.shard.incarnation, now: now, into: &$1) }
-        driver.peers.peerLinkUp(far.identity, bootstrap: report)
+        meet(remote)
+        updateLiveness { $0.connected(remote.node, remote.shard.incarnation, now: now, into: &$1) }
+        driver.peers.peerLinkUp(remote.identity, bootstrap: report)
     }
 
     /// Pings a connection and resets the peer link when it is silent, as `PeerChannelHandler` does.
@@ -118,10 +119,10 @@ extension SimulatedProcess {
         guard !link.isClosed[end] else { return }
         link.isClosed[end] = true
         guard link.isUp[end] else { return }
-        let far = link.ends[1 - end].node
-        if peerLinks[far] === link { peerLinks[far] = nil }
-        simulation.trace.note(node, "link down", UInt64(far.rawValue), 0)
-        driver.peers.peerLinkDown(far, reason: .closed)
+        let remote = link.ends[1 - end].node
+        if peerLinks[remote] === link { peerLinks[remote] = nil }
+        simulation.trace.note(node, "link down", UInt64(remote.rawValue), 0)
+        driver.peers.peerLinkDown(remote, reason: .closed)
     }
 
     func received(_ payload: Bytes, from peer: NodeID) {

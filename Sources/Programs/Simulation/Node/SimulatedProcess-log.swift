@@ -82,7 +82,7 @@ extension SimulatedProcess {
                 let result = ReadRequest.readablePrefix(of: results)
                 let readable = (try? result.get().count) ?? 0
                 // An entry that was released or moved may have been overwritten since the request.
-                if case .failure(let reason)? = results.dropFirst(readable).first, !simulation.isSuspect(node) {
+                if case .failure(let reason)? = results.dropFirst(readable).first, !simulation.wasDamaged(node) {
                     let location = request.locations[readable]
                     if self.shard.workers.withShard(of: location.group, { $0.lifecycle.isLive([location]) }) == [true] {
                         return failed("cannot read: \(reason)")
@@ -98,7 +98,7 @@ extension SimulatedProcess {
             let outcome = reader.readBodies(bodies)
             loop(after: .microseconds(5)) { [unowned self] in
                 // The shard would hide this failure by reading the whole entry.
-                if outcome.bodies.isEmpty, !simulation.isSuspect(node), let location = bodies.items.first?.location,
+                if outcome.bodies.isEmpty, !simulation.wasDamaged(node), let location = bodies.items.first?.location,
                     self.shard.workers.withShard(of: location.group, { $0.lifecycle.isLive([location]) }) == [true]
                 {
                     return failed("cannot read a body of \(location)")
@@ -118,7 +118,7 @@ extension SimulatedProcess {
     }
 
     /// The location of a needed entry that cannot be read.
-    var rottenEntry: EntryLocation? {
+    var unreadableEntry: EntryLocation? {
         let active = log.activeSegment
         for group in replicaGroups {
             let locations = shard(of: group).inspector.locations(of: group).filter { $0.segment < active }

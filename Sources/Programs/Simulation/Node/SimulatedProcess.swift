@@ -115,7 +115,7 @@ final class SimulatedProcess {
         simulation.setVolume(of: node) { $0.isTrusted = false }
         simulation.queueChecker.takeovers.watchAllPeers(of: node)
         loop(after: NodeDriver.tickInterval) { [unowned self] in ticked() }
-        thread(after: .milliseconds(random.next(below: 25))) { [unowned self] in pulse() }
+        thread(after: .milliseconds(random.next(below: 25))) { [unowned self] in sendHeartbeats() }
         clients.start()
         writer.start()
         driver.start(links: self)
@@ -294,7 +294,7 @@ extension SimulatedProcess: NodeShell {
             switch ending {
             case .setAside: simulation.directories.setAside(self)
             case .staleIncarnation(let known): simulation.directories.startAgain(self, after: known)
-            case .refused: simulation.directories.giveUp(self)
+            case .refused: simulation.directories.replaceRefused(self)
             case .newerMetadata: simulation.fail(Releases.invariant, "\(node) has metadata of a newer release")
             }
         }

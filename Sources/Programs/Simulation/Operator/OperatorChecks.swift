@@ -19,8 +19,7 @@ struct OperatorChecks {
     var verifiedAt: [NodeID: Instant] = [:]
 
     mutating func created(_ queue: QueueRecord, by entry: Entry, in simulation: Simulation) {
-        let isOld =
-            recovered?.has(RaftChecker.EntryName(group: .topology, index: entry.index, term: entry.term)) ?? false
+        let isOld = recovered?.has(RaftChecker.EntryID(group: .topology, index: entry.index, term: entry.term)) ?? false
         guard let earlier = declared.updateValue(queue, forKey: queue.group), earlier != queue, !isOld else { return }
         simulation.fail(Self.uniqueIDs, "\(queue.group) was '\(earlier.name)', and is now '\(queue.name)'")
     }
@@ -59,7 +58,7 @@ struct OperatorChecks {
                     $0.store == member.store && $0.role == .voter
                 }
                 return (member.role == .voter || isPromoted == true)
-                    && !simulation.raftChecker.givenUp.contains(member.store)
+                    && !simulation.raftChecker.lostDirectories.contains(member.store)
             }
             let running = voters.count { simulation.process($0.node)?.shard.store == $0.store }
             let (real, reported) = (

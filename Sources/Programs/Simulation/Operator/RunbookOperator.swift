@@ -20,7 +20,7 @@ final class RunbookOperator: SimulationComponent {
 
     func run() {
         while simulation.failure == nil, now < simulation.end {
-            sleep(some(.milliseconds(200), .seconds(3)))
+            sleep(randomTime(.milliseconds(200), .seconds(3)))
             guard topology.isEnabled(.epochs), topology.members.count == simulation.size else { continue }
             switch (role, random.next(below: 4)) {
             case (.lostMajority, _): declareQueue()
@@ -50,7 +50,7 @@ final class RunbookOperator: SimulationComponent {
         while simulation.failure == nil, !isDone() {
             if now - began > .seconds(3) { faults.pausedUntil = now + .milliseconds(100) }
             if now - began > .seconds(90) {
-                fail("liveness", "\(aim): \(health.leaderlessGroup ?? health.voteless ?? "")")
+                fail("liveness", "\(aim): \(health.leaderlessGroup ?? health.missingVoter ?? "")")
             }
             if now >= nextCommand {
                 command()
@@ -82,9 +82,9 @@ final class RunbookOperator: SimulationComponent {
         }
     }
 
-    private func awaitWholeCluster() -> Bool {
+    private func awaitHealthyCluster() -> Bool {
         wait("the cluster is whole") {
-            topology.members.count == simulation.size && health.canSpare([]) && health.voteless == nil
+            topology.members.count == simulation.size && health.canSpare([]) && health.missingVoter == nil
                 && topology.groups.allSatisfy { $0.membership?.isSettled ?? true } && topology.returningStores.isEmpty
                 && OperatorChecks.reliableNodes(in: simulation).count == simulation.size
         }
@@ -156,7 +156,7 @@ final class RunbookOperator: SimulationComponent {
 
     /// Runbook 1, for a disk that holds a queue's only replica.
     private func replaceOnlyDisk() {
-        guard awaitWholeCluster(), let queue = topology.queue("q1", vhost: "/"), let node = pick(queue.members),
+        guard awaitHealthyCluster(), let queue = topology.queue("q1"), let node = pick(queue.members),
             setMembers(of: queue.group, to: [node])
         else { return }
         let others = simulation.nodes.filter { $0 != node }.shuffled(using: &random)
@@ -170,12 +170,12 @@ final class RunbookOperator: SimulationComponent {
         }
         guard isSafe else { return }
         directories.replaceDisk(of: node)
-        if awaitWholeCluster() { simulation.coverage.add(.thinQueueSaved) }
+        if awaitHealthyCluster() { simulation.coverage.add(.soleReplicaCopied) }
     }
 
     /// Runbook 3.
     private func moveDirectory(of node: NodeID) {
-        simulation.crash(node, isMachine: false)
+        simulation.crash(node, isPowerLoss: false)
         simulation.setVolume(of: node) { $0.isCopy = true }
         guard wait("\(node) is verified on its copy", until: { !simulation.volume(of: node).isCopy }) else { return }
         simulation.coverage.add(.movedDirectory)
@@ -184,9 +184,9 @@ final class RunbookOperator: SimulationComponent {
     private func rebalanceDuringAlarm() {
         let node = anyNode
         cluster.alarmed = node
-        for turn in 0..<8 {
-            sleep(some(.milliseconds(50), .milliseconds(500)))
-            if turn % 2 == 0 { declareQueue() } else { rebalance() }
+        for round in 0..<8 {
+            sleep(randomTime(.milliseconds(50), .milliseconds(500)))
+            if round % 2 == 0 { declareQueue() } else { rebalance() }
         }
         sleep(Self.step)
         cluster.alarmed = nil
@@ -195,12 +195,12 @@ final class RunbookOperator: SimulationComponent {
 
     /// Runbook 2, with the same node ID for the new machine. The old machine may be running or lost.
     private func forgetAndAdd(_ node: NodeID) {
-        guard simulation.size > 3, awaitWholeCluster(), let store = topology.store(of: node) else { return }
+        guard simulation.size > 3, awaitHealthyCluster(), let store = topology.store(of: node) else { return }
         // With verified starts, the nodes that crash meanwhile would wait for the lost one.
         let isLost = random.oneIn(2) && !plan.shard.verifiesEveryStart
         if isLost {
             simulation.keptDown.insert(node)
-            simulation.crash(node, isMachine: true)
+            simulation.crash(node, isPowerLoss: true)
         }
         let isRemoved = wait("\(node) is removed") {
             request(avoiding: node) { _ = $0.propose(.forgetNode(node, store)) }
@@ -213,27 +213,27 @@ final class RunbookOperator: SimulationComponent {
             directories.replaceDisk(of: node)
             simulation.keptDown.remove(node)
         }
-        guard awaitWholeCluster() else { return }
+        guard awaitHealthyCluster() else { return }
         rebalance()
         simulation.coverage.add(.forgottenNode)
     }
 
     /// Runbook 6. The copies are taken at different times, and queues are declared in between and afterwards.
     private func recoverFromCopies() {
-        guard awaitWholeCluster() else { return }
+        guard awaitHealthyCluster() else { return }
         let next = EpochRange(number: (processes.first?.shard.epoch.range.number ?? 0) + 1)
         var copies: [NodeID: Volume] = [:]
         for node in simulation.nodes.shuffled(using: &random) {
             copies[node] = simulation.volume(of: node).snapshot(&random)
             guard random.oneIn(2) else { continue }
             declareQueue()
-            sleep(some(.milliseconds(10), .milliseconds(400)))
+            sleep(randomTime(.milliseconds(10), .milliseconds(400)))
         }
         repeat {
             declareQueue()
-            sleep(some(.milliseconds(100), .seconds(2)))
+            sleep(randomTime(.milliseconds(100), .seconds(2)))
             cluster.operatorChecks.forgetQueues(from: next)
-            guard restore(copies), awaitWholeCluster() else { return }
+            guard restore(copies), awaitHealthyCluster() else { return }
             simulation.coverage.add(.restoredCluster)
             declareQueue()
         } while random.oneIn(3)
@@ -241,7 +241,7 @@ final class RunbookOperator: SimulationComponent {
 
     private func restore(_ copies: [NodeID: Volume]) -> Bool {
         simulation.keptDown = Set(simulation.nodes)
-        for node in simulation.nodes { simulation.crash(node, isMachine: true) }
+        for node in simulation.nodes { simulation.crash(node, isPowerLoss: true) }
         // Incarnations come from the clock. A real restore takes long enough for it to pass all earlier incarnations.
         while simulation.nodes.contains(where: { simulation.incarnations.unused(for: $0) == nil }) {
             simulation.advance(to: now + Self.step)
@@ -250,7 +250,7 @@ final class RunbookOperator: SimulationComponent {
         var stores: [(node: NodeID, contents: StoreContents)] = []
         for (node, copy) in copies.sorted(by: { $0.key < $1.key }) {
             let volume = copy.snapshot(&random)
-            simulation.count(simulation.exchange(volume, on: node).disk)
+            simulation.countErrors(simulation.swapDisk(volume, on: node).disk)
             MajorityLoss(simulation: simulation).recover(node, by: .olderCopy)
             guard let contents = try? StoreInspection(disk: volume.disk).contents() else {
                 fail("recovery", "the copy of \(node) cannot be read")

@@ -17,8 +17,8 @@ final class Releases: SimulationComponent {
     init(_ simulation: Simulation) {
         self.simulation = simulation
         // A joining node with an earlier release would be refused, so only the initial members have one.
-        let founders = simulation.plan.nodes - simulation.plan.layout.joiners >= 5 ? 5 : 3
-        outdated = simulation.plan.featureLevel < .newest ? (1...UInt16(founders)).map { NodeID($0) } : []
+        let initialMembers = simulation.plan.nodes - simulation.plan.layout.joiners >= 5 ? 5 : 3
+        outdated = simulation.plan.featureLevel < .newest ? (1...UInt16(initialMembers)).map { NodeID($0) } : []
     }
 
     func installed(on node: NodeID) -> FeatureLevel { outdated.contains(node) ? plan.featureLevel : .newest }
@@ -37,7 +37,7 @@ final class Releases: SimulationComponent {
     /// About half of the upgrades are complete before the faults end.
     func beginUpgrade() {
         guard upgrades, !outdated.isEmpty else { return }
-        faults.chain(simulation.options.duration / UInt64(outdated.count + 1)) { [unowned self] in
+        faults.every(simulation.options.duration / UInt64(outdated.count + 1)) { [unowned self] in
             guard let node = pick(outdated) else { return }
             outdated.removeAll { $0 == node }
             simulation.trace.note(node, "upgraded", 0, 0)
@@ -50,7 +50,7 @@ final class Releases: SimulationComponent {
     func finishUpgrade() {
         guard upgrades else { return }
         outdated = []
-        for process in processes where process.level < .newest { simulation.crash(process.node, isMachine: false) }
+        for process in processes where process.level < .newest { simulation.crash(process.node, isPowerLoss: false) }
     }
 
     var unfinishedUpgrade: String? {

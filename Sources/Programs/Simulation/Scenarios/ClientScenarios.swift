@@ -48,9 +48,8 @@ struct ClientScenarios {
         }
         let subscribers = try run.connect(to: NodeID(3)).openChannel()
         var received: [String: Set<UInt64>] = [:]
-        subscribers.onMethod = { heard in
-            guard case .basicDeliver(let delivery) = heard.method,
-                let stamp = heard.body.withUnsafeBytes({ MessageStamp($0) })
+        subscribers.onMethod = { incoming in
+            guard case .basicDeliver(let delivery) = incoming.method, let stamp = MessageStamp(incoming.body)
             else { return }
             received["\(delivery.consumerTag)", default: []].insert(stamp.message)
         }

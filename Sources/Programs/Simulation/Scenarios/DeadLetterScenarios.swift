@@ -16,7 +16,7 @@ struct DeadLetterScenarios {
 
     /// Orders reach `audit` but are blocked by `full`, and are interleaved with mails for a third queue. One order is
     /// deleted, the forwarder's node dies, and then the limit of `full` is raised.
-    func deleteBlockedLetter() throws {
+    func deleteBlockedDeadLetter() throws {
         let source = TenantScript.queue("source", ["x-message-ttl": 0, "x-dead-letter-exchange": "amq.topic"])
         let targets = ["audit": "order", "full": "order", "mails": "mail"].sorted(by: <).flatMap { queue, key in
             [TenantScript.queue(queue), TenantScript.binding(of: queue, to: "amq.topic", key: key)]
@@ -31,7 +31,7 @@ struct DeadLetterScenarios {
             try run.count("audit") == Self.orders && run.count("mails") == Self.orders
         }
         try awaitBlocked(Self.orders - 1, run)
-        try deleteLetter(run)
+        try deleteDeadLetter(run)
         try awaitBlocked(Self.orders - 2, run)
         try script.require(
             run.tenant.loggedCount(of: "audit") == Self.orders, invariant: Self.recallInvariant,
@@ -63,17 +63,17 @@ struct DeadLetterScenarios {
         }
     }
 
-    private func deleteLetter(_ run: TenantScript) throws {
+    private func deleteDeadLetter(_ run: TenantScript) throws {
         let source = try script.unwrap(run.tenant.queue("source"), "source")
-        let letter = try script.unwrap(simulation.pick(run.tenant.contents(of: "source")), "letter")
+        let deadLetter = try script.unwrap(simulation.pick(run.tenant.contents(of: "source")), "letter")
         let process = try script.process(NodeID(3))
         var deleted: [MessageID]?
         process.loop(after: .zero) { [unowned process] in
             MessageEditor(process.broker.loop, queue: source.group)
-                .edit(.delete, in: .parked, ids: [MessageID(rawValue: letter.position.rawValue)]) { deleted = $0 }
+                .edit(.delete, in: .parked, ids: [MessageID(rawValue: deadLetter.position.rawValue)]) { deleted = $0 }
         }
         try script.wait("a blocked letter is deleted") { deleted?.count == 1 }
-        simulation.coverage.add(.deletedLetter)
+        simulation.coverage.add(.deletedDeadLetter)
     }
 
     /// A delayed exchange has a stream, and a queue that is declared again while the message waits.

@@ -20,7 +20,7 @@ struct ElectionScenarios: SimulationComponent {
         try requireRecovery {
             for node in nodes { script.kill(node) }
             for node in nodes {
-                try script.sleep(some(.milliseconds(20), .milliseconds(300)))
+                try script.sleep(randomTime(.milliseconds(20), .milliseconds(300)))
                 simulation.start(node)
             }
         }
@@ -126,7 +126,7 @@ struct ElectionScenarios: SimulationComponent {
             }
             try script.sleep(.milliseconds(10))
             simulation.coverage.add(.forgottenCandidacy)
-            for node in others { simulation.crash(node, isMachine: true) }
+            for node in others { simulation.crash(node, isPowerLoss: true) }
             for node in others { simulation.start(node) }
             try queue.publish(through: others[0])
             simulation.start(leader)

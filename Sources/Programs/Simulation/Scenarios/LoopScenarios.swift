@@ -41,9 +41,10 @@ struct LoopScenarios {
         for _ in 0..<10 {
             let (first, second) = (try openChannel(on: simulation.anyNode), try openChannel(on: simulation.anyNode))
             _ = try answer(to: consume, on: first) { $0() }
-            let heard = try answer(to: consume, on: second, after: first.close)
-            guard case .basicConsumeOk = heard else {
-                return try script.require(false, invariant: Self.closeInvariant, "an exclusive consumer got \(heard)")
+            let incoming = try answer(to: consume, on: second, after: first.close)
+            guard case .basicConsumeOk = incoming else {
+                return try script.require(
+                    false, invariant: Self.closeInvariant, "an exclusive consumer got \(incoming)")
             }
             var isClosed = false
             second.close { isClosed = true }
@@ -52,14 +53,15 @@ struct LoopScenarios {
         for published in 1...UInt32(20) {
             let node = simulation.anyNode
             let (first, second) = (try openChannel(on: node), try openChannel(on: node))
-            let heard = try answer(to: .queueDeclare(QueueDeclare(queue: name, passive: true)), on: second) { done in
+            let incoming = try answer(to: .queueDeclare(QueueDeclare(queue: name, passive: true)), on: second) { done in
                 first.process.loop(after: .zero) {
                     queue.publisher(on: first) { _ in }(MessageStamp.size)
                     first.close(done)
                 }
             }
-            guard case .queueDeclareOk(let found) = heard, found.messageCount == published else {
-                return try script.require(false, invariant: Self.closeInvariant, "\(heard) after \(published) messages")
+            guard case .queueDeclareOk(let found) = incoming, found.messageCount == published else {
+                return try script.require(
+                    false, invariant: Self.closeInvariant, "\(incoming) after \(published) messages")
             }
             simulation.coverage.add(.requestAfterClose)
         }
@@ -74,10 +76,10 @@ struct LoopScenarios {
     private func answer(
         to request: Method, on channel: SimulatedChannel, after step: (@escaping () -> Void) -> Void
     ) throws -> Method {
-        var heard: Method?
-        channel.onMethod = { if case .channelClose = $0.method { heard = $0.method } }
-        step { channel.ask(request) { heard = $0.method } }
-        try script.wait("a request is answered") { heard != nil }
-        return try script.unwrap(heard, "answer")
+        var incoming: Method?
+        channel.onMethod = { if case .channelClose = $0.method { incoming = $0.method } }
+        step { channel.ask(request) { incoming = $0.method } }
+        try script.wait("a request is answered") { incoming != nil }
+        return try script.unwrap(incoming, "answer")
     }
 }

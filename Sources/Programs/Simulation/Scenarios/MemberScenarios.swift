@@ -68,14 +68,14 @@ struct MemberScenarios: SimulationComponent {
     /// All remaining nodes join at once, and the metadata leader is killed while it promotes the first of them.
     func grow() throws {
         let queue = try ScriptedQueue(script)
-        let founders = simulation.size
+        let initialMembers = simulation.size
         let leader = try script.roles(in: .topology).leader
         cluster.grow(by: plan.layout.joiners)
         try script.wait("a new node is promoted", invariant: "metadata voters", step: .microseconds(200)) {
-            try simulation.raftChecker.voters(script.process(leader), of: .topology).count > founders
+            try simulation.raftChecker.voters(script.process(leader), of: .topology).count > initialMembers
         }
         script.kill(leader)
-        try queue.publish(through: simulation.nodes[founders])
+        try queue.publish(through: simulation.nodes[initialMembers])
         simulation.start(leader)
         try script.settle()
     }

@@ -37,12 +37,12 @@ struct NetworkScenarios: SimulationComponent {
             script.cut(others[0], others[1])
             network.setSlowness(Interval.milliseconds(50).nanoseconds / usualDelay.nanoseconds, leader, others[late])
             try script.sleep(.seconds(1))
-            let before = simulation.mqtt?.news ?? 0
+            let before = simulation.mqtt?.lastNewsTopic ?? 0
             try script.sleep(.seconds(1))
             simulation.mqtt?.checker.isOnePeerLinkCut = true
             try script.sleep(.seconds(3))
             simulation.mqtt?.checker.isOnePeerLinkCut = false
-            simulation.coverage.add(.mqttAcrossCut, UInt64((simulation.mqtt?.news ?? 0) - before))
+            simulation.coverage.add(.mqttAcrossCut, UInt64((simulation.mqtt?.lastNewsTopic ?? 0) - before))
             network.healAll()
         }
     }

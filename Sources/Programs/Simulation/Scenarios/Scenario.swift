@@ -78,7 +78,7 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .growth: .joinedNode
         case .fastWorker, .replacedWorker: .deliveryAhead
         case .strictWorker: .workerWithoutLookahead
-        case .blockedLetters: .deletedLetter
+        case .blockedLetters: .deletedDeadLetter
         case .delayedTargets: .lateBinding
         case .followerKeys: .memoryAlarm
         case .silentSubscribers: .spooledMessage
@@ -108,13 +108,13 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .fastWorker: try WorkerScenarios(script: script).failLeadersOfFastWorkers()
         case .replacedWorker: try WorkerScenarios(script: script).replacePausedWorker()
         case .strictWorker: try WorkerScenarios(script: script).killWorkerWithoutLookahead()
-        case .blockedLetters: try DeadLetterScenarios(script: script).deleteBlockedLetter()
+        case .blockedLetters: try DeadLetterScenarios(script: script).deleteBlockedDeadLetter()
         case .delayedTargets: try DeadLetterScenarios(script: script).delayForStreamAndSuccessor()
         case .followerKeys: try ClientScenarios(script: script).fillFollowerWithKeys()
         case .silentSubscribers: try ClientScenarios(script: script).pauseManySubscribers()
         case .abandonedCommit: try ClientScenarios(script: script).leaveDuringCommit()
         case .stalledPublisher: try StateScenarios(script: script).stallPublisherDuringBinding()
-        case .severalCuts: try LastingCuts(script: script).endureSeveral()
+        case .severalCuts: try LastingCuts(script: script).cutSeveral()
         case .waitingNode: try StateScenarios(script: script).awaitVerification()
         case .cutOffMember: try LoopScenarios(script: script).publishPastCutMember()
         case .closedChannels: try LoopScenarios(script: script).followCloses()

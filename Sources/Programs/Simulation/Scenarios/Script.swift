@@ -58,7 +58,8 @@ struct Script {
     /// Waits until all nodes are in contact, and every group has its leader and its voters.
     func settle() throws {
         try wait("the cluster is complete", within: .seconds(60), step: .milliseconds(250)) {
-            simulation.isUndisturbed && simulation.health.leaderlessGroup == nil && simulation.health.voteless == nil
+            simulation.isUndisturbed && simulation.health.leaderlessGroup == nil
+                && simulation.health.missingVoter == nil
         }
     }
 
@@ -83,7 +84,7 @@ struct Script {
         return (leader, simulation.nodes.filter { $0 != leader })
     }
 
-    func kill(_ node: NodeID) { simulation.crash(node, isMachine: false) }
+    func kill(_ node: NodeID) { simulation.crash(node, isPowerLoss: false) }
 
     func cut(_ a: NodeID, _ b: NodeID) {
         simulation.network.cut(a, b)

@@ -40,9 +40,9 @@ struct ScriptedQueue {
             arguments: TopologyArguments([("x-delivery-limit", .int(-1))] + arguments), placement: placement)
         _ = try script.process(node).propose(.declareQueue(declaration))
         try script.wait("all nodes know the queue") {
-            simulation.processes.allSatisfy { $0.broker.oldestTopology.queue(name, vhost: "/") != nil }
+            simulation.processes.allSatisfy { $0.broker.oldestTopology.queue(name) != nil }
         }
-        record = try script.unwrap(simulation.topology.queue(name, vhost: "/"), "queue")
+        record = try script.unwrap(simulation.topology.queue(name), "queue")
     }
 
     /// Requires that a client of `node` gets its messages confirmed in time.

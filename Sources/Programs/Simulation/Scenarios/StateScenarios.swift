@@ -22,9 +22,9 @@ struct StateScenarios {
         try run.ask([.confirmSelect(ConfirmSelect())], on: confirming)
         try run.ask([.txSelect(TxSelect())], on: transactional)
         var (sent, confirmed, open): (UInt64, UInt64, Int) = (0, 0, 0)
-        confirming.onMethod = { [simulation] heard in
-            guard case .basicAck(let ack) = heard.method else {
-                return simulation.fail(RefusalCheck.invariant, "a publisher got \(heard.method)")
+        confirming.onMethod = { [simulation] incoming in
+            guard case .basicAck(let ack) = incoming.method else {
+                return simulation.fail(RefusalCheck.invariant, "a publisher got \(incoming.method)")
             }
             confirmed = max(confirmed, ack.deliveryTag)
         }

@@ -73,7 +73,7 @@ struct StorageScenarios: SimulationComponent {
     func stallStreamFollower() throws {
         let streams = try script.unwrap(simulation.streams, "stream workload")
         try script.wait("the stream is read") { streams.slowestConsumer(of: "stream-0") ?? 0 > 0 }
-        let group = try script.unwrap(topology.queue("stream-0", vhost: "/"), "stream").group
+        let group = try script.unwrap(topology.queue("stream-0"), "stream").group
         let (leader, others) = try script.roles(in: group)
         let isCut = options.seed.isMultiple(of: 2)
         try script.wait("a consumer reads from the follower") { streams.holdConsumers(of: "stream-0", on: others[0]) }
@@ -94,14 +94,14 @@ struct StorageScenarios: SimulationComponent {
     /// All nodes lose power just after a snapshot has released log entries to which a stream's files refer.
     func losePowerAfterStreamSnapshots() throws {
         try script.wait("the stream is read") { simulation.streams?.slowestConsumer(of: "stream-0") ?? 0 > 0 }
-        let group = try script.unwrap(topology.queue("stream-0", vhost: "/"), "stream").group
+        let group = try script.unwrap(topology.queue("stream-0"), "stream").group
         for _ in 1...2 {
             let leader = try script.roles(in: group).leader
             let last = try script.state(of: group, on: leader).lastIndex
             try script.wait("a snapshot releases new entries", within: .seconds(120)) {
                 try script.inspector(of: group, on: leader).base(of: group) > last
             }
-            for node in nodes { simulation.crash(node, isMachine: true) }
+            for node in nodes { simulation.crash(node, isPowerLoss: true) }
             for node in nodes { simulation.start(node) }
             try script.settle()
         }
@@ -111,7 +111,7 @@ struct StorageScenarios: SimulationComponent {
     /// has to install that snapshot.
     func restartAfterTrim() throws {
         try script.wait("retention applies") { simulation.coverage[.streamTrim] > 0 }
-        let group = try script.unwrap(topology.queue("stream-1", vhost: "/"), "stream").group
+        let group = try script.unwrap(topology.queue("stream-1"), "stream").group
         let (leader, others) = try script.roles(in: group)
         let lastOfFollower = try script.state(of: group, on: others[0]).lastIndex
         script.kill(others[0])

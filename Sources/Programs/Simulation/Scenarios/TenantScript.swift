@@ -69,8 +69,8 @@ final class TenantScript {
     ) throws {
         let channel = try connect(to: node).openChannel()
         var confirmed: Set<UInt64> = []
-        channel.onMethod = { heard in
-            guard case .basicAck(let ack) = heard.method else { return }
+        channel.onMethod = { incoming in
+            guard case .basicAck(let ack) = incoming.method else { return }
             confirmed.formUnion((ack.multiple ? 1 : ack.deliveryTag)...ack.deliveryTag)
         }
         try ask([.confirmSelect(ConfirmSelect())], on: channel)

@@ -70,7 +70,7 @@ struct WaitScenarios: SimulationComponent {
     }
 
     private func replace(_ name: String) throws -> Request {
-        let old = try script.unwrap(simulation.topology.queue(name, vhost: "/"), "queue \(name)")
+        let old = try script.unwrap(simulation.topology.queue(name), "queue \(name)")
         queueChecker.deleted(old.group)
         return { channel, done in
             channel.process.broker.propose(.deleteQueue(vhost: "/", name: name, expected: old.id)) { _ in
@@ -109,7 +109,7 @@ struct WaitScenarios: SimulationComponent {
                 try script.settle()
                 let (victim, others) = try script.roles(in: group)
                 let survivor = others[Int(random.next(below: 2))]
-                try script.sleep(some(.milliseconds(1), .milliseconds(100)))
+                try script.sleep(randomTime(.milliseconds(1), .milliseconds(100)))
                 try inject(fault, on: victim)
                 try timeRequests(
                     through: survivor, "after a \(fault) of \(victim)",
@@ -244,14 +244,14 @@ struct WaitScenarios: SimulationComponent {
     ) {
         var unconfirmed = 0
         let send = queue.publisher(on: channel) { unconfirmed -= $0 }
-        func turn() {
+        func nextStep() {
             guard now < end || unconfirmed > 0 else { return done() }
             if now < end && unconfirmed < 100 {
                 unconfirmed += 1
                 send(Int(Self.slowRate / 100))
             }
-            channel.process.loop(after: .milliseconds(20), turn)
+            channel.process.loop(after: .milliseconds(20), nextStep)
         }
-        turn()
+        nextStep()
     }
 }

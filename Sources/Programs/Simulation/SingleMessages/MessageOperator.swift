@@ -27,12 +27,12 @@ struct MessageOperator: SimulationComponent {
     func start() {
         scheduler.after(.milliseconds(10 + random.next(below: 100))) {
             let name = random.pick("q1", "q1", "q2", "q2", "q3", "q4")
-            if let queue = simulation.topology.queue(name, vhost: "/") { turn(queue) }
+            if let queue = simulation.topology.queue(name) { nextStep(queue) }
             start()
         }
     }
 
-    private func turn(_ queue: QueueRecord) {
+    private func nextStep(_ queue: QueueRecord) {
         guard let model = queueChecker.models[queue.group] else { return }
         let reserved = model.live.filter { $0.value.reservation != nil }.sorted { $0.key < $1.key }
         if !abandonsMoves, let oldest = reserved.first, random.oneIn(3) {
@@ -147,7 +147,7 @@ struct MessageOperator: SimulationComponent {
     /// Returns nil in runs in which a destination may lose confirmed messages.
     private func destination(of queue: QueueRecord) -> QueueRecord? {
         guard !plan.disks.losesEntries, let name = Self.destinations[queue.name] else { return nil }
-        return simulation.topology.queue(name, vhost: "/")
+        return simulation.topology.queue(name)
     }
 
     private func order(from queue: QueueRecord, to target: QueueRecord) -> MoveOrder {
@@ -194,7 +194,7 @@ struct MessageOperator: SimulationComponent {
     private func interrupt(_ node: NodeID) {
         let commit = plan.sync + (plan.latency + plan.jitter) * 3
         scheduler.after(Interval(nanoseconds: random.next(below: 4 * commit.nanoseconds))) {
-            if faults.isActive { faults.hit(node) }
+            if faults.isActive { faults.injectAnyFault(node) }
         }
     }
 }

@@ -24,7 +24,7 @@ extension QueueChecker {
         for event in model.work.jobs.events {
             switch event {
             case .published(let stamp, let header): checkHeader(header, of: stamp, in: model.group)
-            case .displaced(let number): published[Int(number) - 1].line = nil
+            case .displaced(let number): published[Int(number) - 1].orderingKey = nil
             case .reserved(let number, let destination): expectCopy(of: number, in: destination)
             case .moved(let number): checkMove(of: number)
             case .returned(let number):

@@ -107,11 +107,11 @@ extension QueueModel {
 
     /// Returns whether the queue has stored or refused a moved message before. The model identifies it by its body.
     mutating func checkRepeat(
-        ofMoved number: UInt64, at position: UInt64, _ options: PublishOptions, _ name: CommandName, isRefused: Bool
+        ofMoved number: UInt64, at position: UInt64, _ options: PublishOptions, _ name: CommandID, isRefused: Bool
     ) -> Bool {
         if let id = options.publishingID, work.jobs.refusedMoves.contains(id) {
             if !isRefused { fail("moves store once", "message \(number) was accepted after its refusal") }
-            _ = checkLetterOrder(options, name.session, name.sequence, isRefused: isRefused)
+            _ = checkDeadLetterOrder(options, name.session, name.sequence, isRefused: isRefused)
             return true
         }
         if let id = options.publishingID, isRefused { work.jobs.refusedMoves.insert(id) }

@@ -48,7 +48,7 @@ extension QueueModel {
             if hasActed { fail(invariant, "\(command()) took effect, although no message qualifies") }
             return
         }
-        let mayHaveDied = target.expiry <= time || isStepwise && objection(to: .maxlen, of: target) == nil
+        let mayHaveDied = target.expiry <= time || isStepwise && blockingReason(for: .maxlen, of: target) == nil
         if !hasActed && !(isReady(target) && mayHaveDied) {
             fail(invariant, "\(command()) missed message \(target.stamp.message)")
         }
@@ -105,7 +105,8 @@ extension QueueModel {
         guard key != .absent, !isRemembered(key) else { return false }
         guard let owner = waitingJob(key)?.message, owner.expiry > time, owner.reservation == nil else { return true }
         // The owner may have been dropped in this entry, which the model learns only afterwards.
-        return isStepwise && objection(to: .maxlen, of: owner) == nil && machine.waitingJob(key)?.rawValue == position
+        return isStepwise && blockingReason(for: .maxlen, of: owner) == nil
+            && machine.waitingJob(key)?.rawValue == position
     }
 
     /// Returns whether the message is dropped as a duplicate.

@@ -26,14 +26,12 @@ final class SimulatedAMQPStreamClient: SimulatedStreamClient {
         self.application = application
         channel.onMethod = { [weak self] in self?.receive($0) }
         guard application.role == .consumer else {
-            channel.ask(.confirmSelect(ConfirmSelect())) { _ in }
+            channel.ask(.confirmSelect(ConfirmSelect()))
             return
         }
-        channel.ask(.basicQos(BasicQos(prefetchCount: 50))) { _ in }
+        channel.ask(.basicQos(BasicQos(prefetchCount: 50)))
         let arguments: FieldTable = ["x-stream-offset": .int64(Int64(application.nextOffset))]
-        channel.ask(.basicConsume(BasicConsume(queue: application.stream, consumerTag: "c", arguments: arguments))) {
-            _ in
-        }
+        channel.ask(.basicConsume(BasicConsume(queue: application.stream, consumerTag: "c", arguments: arguments)))
     }
 
     var isOpen: Bool { channel.isOpen && !isCancelled }
@@ -53,15 +51,15 @@ final class SimulatedAMQPStreamClient: SimulatedStreamClient {
         if channel.process.isAlive { channel.close {} }
     }
 
-    private func receive(_ heard: ReceivedMethod) {
-        switch heard.method {
+    private func receive(_ incoming: ReceivedMethod) {
+        switch incoming.method {
         case .basicAck(let ack):
             for tag in numbers.keys.sorted() where tag == ack.deliveryTag || ack.multiple && tag < ack.deliveryTag {
                 if let number = numbers.removeValue(forKey: tag) { application.confirmed(number) }
             }
         case .basicDeliver(let delivery):
-            let offset = heard.headers?["x-stream-offset"]?.integer.map { UInt64(clamping: $0) }
-            application.received(heard.body, at: offset ?? .max - 1)
+            let offset = incoming.headers?["x-stream-offset"]?.integer.map { UInt64(clamping: $0) }
+            application.received(incoming.body, at: offset ?? .max - 1)
             channel.send(.basicAck(BasicAck(deliveryTag: delivery.deliveryTag, multiple: false)))
         default: isCancelled = true
         }

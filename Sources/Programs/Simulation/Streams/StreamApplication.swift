@@ -21,7 +21,7 @@ final class StreamApplication {
     private var connection: (process: SimulatedProcess, client: any SimulatedStreamClient)?
     private var published: [MessageStamp] = []
     /// The publisher ID in the stamps. Without deduplication, each connection has its own, and its own order.
-    private var line: UInt64
+    private var publisherID: UInt64
     /// The numbers of the messages without a confirm, ascending.
     private var unconfirmed: [UInt64] = []
     /// The offset after the last received message.
@@ -41,7 +41,7 @@ final class StreamApplication {
         self.role = role
         self.speaksAMQP = speaksAMQP
         random = SeededRandom(seed: seed)
-        line = number
+        publisherID = number
     }
 
     /// The name under which a stream deduplicates its messages.
@@ -52,7 +52,7 @@ final class StreamApplication {
     var unfinishedWork: String? {
         guard connection != nil else { return "a client of \(stream) is not connected" }
         if let first = unconfirmed.first { return "message \(first) of \(reference) to \(stream) is not confirmed" }
-        guard role == .consumer || isActiveMember, let group = simulation.topology.queue(stream, vhost: "/")?.group,
+        guard role == .consumer || isActiveMember, let group = simulation.topology.queue(stream)?.group,
             let status = workload.checker.models[group]?.status, max(nextOffset, status.firstOffset) < status.nextOffset
         else { return nil }
         return
@@ -62,13 +62,13 @@ final class StreamApplication {
     func start() {
         simulation.scheduler.after(.milliseconds(5 + random.next(below: 120))) { [unowned self] in
             if let process = connection?.process ?? random.element(of: simulation.processes) {
-                process.loop(after: .zero) { [unowned self, unowned process] in turn(on: process) }
+                process.loop(after: .zero) { [unowned self, unowned process] in nextStep(on: process) }
             }
             start()
         }
     }
 
-    private func turn(on process: SimulatedProcess) {
+    private func nextStep(on process: SimulatedProcess) {
         guard let connection else { return connect(to: process) }
         guard connection.process === process else { return }
         guard connection.client.isOpen else { return disconnect() }
@@ -84,7 +84,7 @@ final class StreamApplication {
     }
 
     private func connect(to process: SimulatedProcess) {
-        guard process.broker.oldestTopology.queue(stream, vhost: "/") != nil else { return }
+        guard process.broker.oldestTopology.queue(stream) != nil else { return }
         // The stream may have lost its end.
         if simulation.plan.disks.losesEntries { nextOffset = 0 }
         let client: (any SimulatedStreamClient)? =
@@ -103,7 +103,7 @@ final class StreamApplication {
         // Without deduplication, a message that may have been stored is not sent again.
         if speaksAMQP {
             unconfirmed = []
-            line += 1 << 32
+            publisherID += 1 << 32
         }
     }
 
@@ -125,7 +125,7 @@ final class StreamApplication {
         var stamps = Array(published.suffix(repeats))
         for _ in 0...random.next(below: 4) {
             let stamp = MessageStamp(
-                message: workload.nextMessage(), publisher: line, number: UInt64(published.count) + 1)
+                message: workload.nextMessage(), publisher: publisherID, number: UInt64(published.count) + 1)
             published.append(stamp)
             unconfirmed.append(stamp.number)
             stamps.append(stamp)
@@ -134,7 +134,7 @@ final class StreamApplication {
     }
 
     /// Whether the client's node is the stranded witness of a rollback, whose log the cluster has discarded.
-    private var isStranded: Bool { connection?.process.node == simulation.directories.stranded }
+    private var isStranded: Bool { connection?.process.node == simulation.directories.strandedWitness }
 
     func confirmed(_ number: UInt64) {
         guard let index = unconfirmed.firstIndex(of: number) else { return }

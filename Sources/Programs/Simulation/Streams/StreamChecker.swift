@@ -114,7 +114,7 @@ final class StreamChecker {
             process.state(of: group) != nil
         else { return }
         if isInstalled { simulation.coverage.add(.streamTransfer) }
-        guard !damagedStores.contains(process.shard.store), !simulation.isSuspect(process.node) else { return }
+        guard !damagedStores.contains(process.shard.store), !simulation.wasDamaged(process.node) else { return }
         let disk = process.disk.copy()
         _ = disk.crash(&random)
         guard let offset = model.firstFault(on: disk, of: group, before: model.ends[Int(index.rawValue) - 1]) else {
@@ -163,9 +163,7 @@ final class StreamChecker {
 extension MessageStamp {
     /// Reads the stamp with which the body of a stream's message ends, in any stored format.
     init?(endOf message: Bytes) {
-        guard message.count >= MessageStamp.size,
-            let stamp = message[message.count - MessageStamp.size..<message.count].withUnsafeBytes({ MessageStamp($0) })
-        else { return nil }
-        self = stamp
+        guard message.count >= MessageStamp.size else { return nil }
+        self.init(message[message.count - MessageStamp.size..<message.count])
     }
 }

@@ -73,10 +73,10 @@ final class StreamWorkload {
                     definition: ["history-max-bytes": .int(historyBytes)])
                 _ = process.propose(.putPolicy(policy))
             }
-            let missing = arguments.filter { topology.queue($0.name, vhost: "/") == nil }
+            let missing = arguments.filter { topology.queue($0.name) == nil }
             guard !missing.isEmpty, let channel = process.clients.openChannel() else { return }
             for (name, table) in missing {
-                channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: table))) { _ in }
+                channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: table)))
             }
             channel.close {}
         }
@@ -113,7 +113,7 @@ final class StreamWorkload {
         process.loop(after: .zero) { [unowned self, unowned process] in
             let names = arguments.map(\.name) + [StreamWorkload.queue]
             guard simulation.hasFaults, let name = simulation.pick(names),
-                let record = process.shard.topology.queue(name, vhost: "/")
+                let record = process.shard.topology.queue(name)
             else { return }
             let node = simulation.anyNode
             let others = record.members.filter { $0 != node }
@@ -135,7 +135,7 @@ final class StreamWorkload {
             StreamFileName(name).map { $0.group == only ?? $0.group } ?? false
         }
         guard !names.isEmpty, let store = simulation.volume(of: node).store else { return }
-        let name = names[Int(random.next(below: UInt64(names.count)))]
+        let name = random.pick(from: names)
         guard let file = disk.find(name), disk.count(of: file) > 0, let group = StreamFileName(name)?.group,
             canSpare(node, in: group)
         else { return }
@@ -149,8 +149,8 @@ final class StreamWorkload {
         switch random.next(below: 4) {
         case 0: disk.lose(name)
         case 1: disk.makeUnreadable(file, range)
-        case 2: disk.impose(range.map { _ in 0 }, on: file, at: start)
-        default: disk.impose(disk.contents(file, start..<start + 1).map { $0 ^ 0x10 }, on: file, at: start)
+        case 2: disk.overwrite(range.map { _ in 0 }, on: file, at: start)
+        default: disk.overwrite(disk.contents(file, start..<start + 1).map { $0 ^ 0x10 }, on: file, at: start)
         }
     }
 

@@ -136,7 +136,7 @@ final class AMQP10MoverConnection: MoverConnection {
 
     private func transmit(_ writer: inout ByteWriter) {
         guard socket.process.isAlive else { return }
-        socket.sendInPieces(writer.take().toArray()) { [weak self] in self?.random.next(below: $0) ?? 0 }
+        socket.sendInChunks(writer.take().toArray()) { [weak self] in self?.random.next(below: $0) ?? 0 }
     }
 
     // MARK: Receiving

@@ -57,7 +57,7 @@ final class MoveChecker {
     func abandoned(_ move: Move, on process: SimulatedProcess) {
         let since = simulation.ago(.seconds(1))
         simulation.scheduler.after(.seconds(1)) { [unowned self, weak process] in
-            guard process?.isAlive == true, simulation.isUndisturbed, simulation.areLiveNodesCalm(since: since),
+            guard process?.isAlive == true, simulation.isUndisturbed, simulation.areLiveNodesStable(since: since),
                 move.results.allSatisfy(isStored)
             else { return }
             simulation.coverage.add(.abandonedCommit)
@@ -69,7 +69,7 @@ final class MoveChecker {
     }
 
     /// Checks that a job is settled only if all results of one of its transactions are stored.
-    func account() {
+    func checkFinalState() {
         let complete = moves.filter { $0.isCommitRequested && $0.outcome != .rolledBack }
             .filter { $0.results.allSatisfy(isStored) }
         let replaced = Set(complete.flatMap(\.jobs))

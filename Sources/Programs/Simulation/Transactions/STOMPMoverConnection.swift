@@ -54,7 +54,7 @@ final class STOMPMoverConnection: MoverConnection {
         writer.writeSTOMP(command)
         for (name, value) in headers { writer.writeSTOMPHeader(name, value, .v1_2) }
         body.withUnsafeBytes { writer.writeSTOMPBody($0) }
-        socket.sendInPieces(writer.take().toArray()) { [weak self] in self?.random.next(below: $0) ?? 0 }
+        socket.sendInChunks(writer.take().toArray()) { [weak self] in self?.random.next(below: $0) ?? 0 }
     }
 
     private func decode(_ buffer: UnsafeRawBufferPointer) {

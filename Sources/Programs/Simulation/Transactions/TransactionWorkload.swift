@@ -33,13 +33,13 @@ final class TransactionWorkload {
         queue == jobs || !isDraining && targets.contains(queue)
     }
 
-    func queue(_ name: String) -> QueueRecord? { simulation.topology.queue(name, vhost: "/") }
+    func queue(_ name: String) -> QueueRecord? { simulation.topology.queue(name) }
 
     func start() {
         simulation.scheduler.after(.milliseconds(1 + random.next(below: 60))) { [unowned self] in
             start()
             guard let process = random.element(of: simulation.processes) else { return }
-            process.loop(after: .zero) { [unowned self, unowned process] in turn(on: process) }
+            process.loop(after: .zero) { [unowned self, unowned process] in nextStep(on: process) }
         }
     }
 
@@ -51,20 +51,20 @@ final class TransactionWorkload {
     }
 
     func finish() {
-        simulation.reach("every transaction is answered", within: .seconds(30)) {
+        simulation.eventually("every transaction is answered", within: .seconds(30)) {
             movers.first(where: \.isInTransaction).map { "a mover on \($0.process.node) waits" }
         }
-        checker.account()
+        checker.checkFinalState()
     }
 
-    private func turn(on process: SimulatedProcess) {
+    private func nextStep(on process: SimulatedProcess) {
         if channels[process.node]?.isOpen != true { channels[process.node] = process.clients.openChannel() }
         guard let channel = channels[process.node] else { return }
         let topology = process.broker.oldestTopology
-        let missing = ([Self.jobs] + Self.targets).filter { topology.queue($0, vhost: "/") == nil }
+        let missing = ([Self.jobs] + Self.targets).filter { topology.queue($0) == nil }
         guard missing.isEmpty else { return channel.isSettled ? declare(missing, on: channel) : () }
         movers.removeAll(where: \.isGone)
-        for mover in movers where mover.process === process { mover.turn() }
+        for mover in movers where mover.process === process { mover.nextStep() }
         if movers.count(where: \.isOpen) < Self.moverCount { connect(to: process) }
         guard !simulation.isDraining, channel.isSettled else { return }
         simulation.countOperation()
@@ -82,7 +82,7 @@ final class TransactionWorkload {
             if let size = simulation.plan.replicaCount(of: name) {
                 arguments["x-quorum-initial-group-size"] = .int64(Int64(size))
             }
-            channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments))) { _ in }
+            channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments)))
         }
     }
 
@@ -100,22 +100,21 @@ final class TransactionWorkload {
 
     private func publishJob(on channel: SimulatedChannel) {
         let checker = simulation.queueChecker
-        guard let group = queue(Self.jobs)?.group, checker.models[group]?.owedCount ?? 0 < Self.backlogLimit else {
+        guard let group = queue(Self.jobs)?.group, checker.models[group]?.unconsumedCount ?? 0 < Self.backlogLimit
+        else {
             return
         }
         let stamp = checker.newMessage(checker.newPublisher(of: group), PublishOptions())
-        stamp.body(count: MessageStamp.size).withUnsafeBytes {
-            channel.publish(BasicPublish(routingKey: Self.jobs), BasicProperties(), $0)
-        }
+        channel.publish(BasicPublish(routingKey: Self.jobs), stamp)
     }
 
     private func getResult(on channel: SimulatedChannel) {
         for queue in Self.targets.compactMap(self.queue) {
-            channel.ask(.basicGet(BasicGet(queue: queue.name))) { [unowned simulation, unowned channel] heard in
-                guard case .basicGetOk(let got) = heard.method else { return }
+            channel.ask(.basicGet(BasicGet(queue: queue.name))) { [unowned simulation, unowned channel] incoming in
+                guard case .basicGetOk(let got) = incoming.method else { return }
                 simulation.queueChecker.delivered(
                     queue.group, by: channel.process, SimulatedConsumer("", prefetch: 1),
-                    isRedelivered: got.redelivered, heard.body)
+                    isRedelivered: got.redelivered, incoming.body)
                 channel.send(.basicAck(BasicAck(deliveryTag: got.deliveryTag)))
             }
         }

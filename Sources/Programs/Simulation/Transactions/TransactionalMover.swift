@@ -38,7 +38,7 @@ final class TransactionalMover {
     var isInTransaction: Bool { !hasLeft && move != nil }
 
     /// Starts a transaction if there are jobs, or leaves if the connection has failed.
-    func turn() {
+    func nextStep() {
         guard !hasLeft, move == nil else { return }
         guard connection.socket.isConnected, !connection.isImpaired else { return leave() }
         guard !jobs.isEmpty else { return }
@@ -69,7 +69,7 @@ final class TransactionalMover {
                     isRedelivered: isRedelivered, body)
             else { return }
             jobs.append(Job(delivery: delivery, message: message, receivedAt: simulation.now))
-            after(.milliseconds(random.next(below: 20))) { $0.turn() }
+            after(.milliseconds(random.next(below: 20))) { $0.nextStep() }
         case .begun: work()
         case .ended(let outcome):
             guard let move = move.take() else { return }
@@ -77,7 +77,7 @@ final class TransactionalMover {
             if move.isCommitRequested && outcome != .committed { checkCause(ofFailed: move) }
             if outcome == .committed || !connection.keepsJobsAfterRollback { jobs.removeFirst(move.jobs.count) }
             connection.request(jobs: max(0, Self.prefetch - jobs.count))
-            after(.milliseconds(random.next(below: 20))) { $0.turn() }
+            after(.milliseconds(random.next(below: 20))) { $0.nextStep() }
         case .closed(let failsCommit):
             if failsCommit, let move { checkCause(ofFailed: move) }
             leave()

@@ -37,12 +37,12 @@ extension QueueChecker {
 
     /// Sets the order that consumers may expect of the newest message in grouped queues.
     func orderByKey(_ stamp: MessageStamp) {
-        for index in Int(stamp.message) - 1..<published.count where published[index].line != nil {
+        for index in Int(stamp.message) - 1..<published.count where published[index].orderingKey != nil {
             switch grouping(of: published[index].group) {
             case .never: break
             case .byArgument:
-                published[index].line = PublisherLine(publisher: stamp.publisher, key: stamp.keys.first?.value)
-            case .byPolicy, nil: published[index].line = nil
+                published[index].orderingKey = OrderingKey(publisher: stamp.publisher, key: stamp.keys.first?.value)
+            case .byPolicy, nil: published[index].orderingKey = nil
             }
         }
     }

@@ -17,15 +17,15 @@ struct WorkQueueOperator: SimulationComponent {
     func start() {
         scheduler.after(.milliseconds(20 + random.next(below: 160))) {
             if let process = simulation.process(anyNode) {
-                process.loop(after: .zero) { [unowned process] in turn(process) }
+                process.loop(after: .zero) { [unowned process] in nextStep(process) }
             }
             start()
         }
     }
 
-    private func turn(_ process: SimulatedProcess) {
+    private func nextStep(_ process: SimulatedProcess) {
         let name = random.pick("q1", "q2", "q3")
-        guard process.isAnnounced, let queue = process.broker.oldestTopology.queue(name, vhost: "/"),
+        guard process.isAnnounced, let queue = process.broker.oldestTopology.queue(name),
             let model = queueChecker.models[queue.group]
         else { return }
         let operations = Operations(Access(process.broker.loop, Self.principal, vhost: "/"), within: .seconds(2))

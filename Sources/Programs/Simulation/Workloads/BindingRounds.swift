@@ -25,7 +25,7 @@ final class BindingRounds: SimulationComponent {
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
-    func turn() {
+    func nextStep() {
         guard now >= nextRound, simulation.isUndisturbed, let process = simulation.process(anyNode) else { return }
         process.loop(after: .zero) { [self] in
             guard let channel = process.clients.openChannel() else { return }
@@ -39,13 +39,13 @@ final class BindingRounds: SimulationComponent {
         let first = BindingRounds.first
         let second = BindingRounds.second
         let exchange = BindingRounds.exchange
-        for name in [first, second] where topology.queue(name, vhost: "/") == nil {
-            channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true))) { _ in }
+        for name in [first, second] where topology.queue(name) == nil {
+            channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true)))
         }
         channel.ask(.queueBind(QueueBind(queue: first, exchange: exchange, routingKey: key))) { [self] _ in
             setBinding(true, key: key, on: channel) { [self] in
                 setBinding(false, key: key, on: channel) { [self] in
-                    channel.ask(.queueUnbind(QueueUnbind(queue: first, exchange: exchange, routingKey: key))) { _ in }
+                    channel.ask(.queueUnbind(QueueUnbind(queue: first, exchange: exchange, routingKey: key)))
                     channel.close { [self] in nextRound = .zero }
                 }
             }
@@ -81,25 +81,24 @@ final class BindingRounds: SimulationComponent {
             processes.allSatisfy({ $0.broker.oldestTopology.isEnabled(.fencedDeletions) }),
             let node = pick(nodes.filter { $0 != binder })
         else { return nil }
-        let directions = nodes.filter { $0 != node }.flatMap { [(node, $0), ($0, node)] }
         let hasLongLease = simulation.process(node).map { $0.shard.failureTimeout >= .seconds(1) } ?? false
         let short: UInt64 = hasLongLease ? 1_000 : 270
-        faults.cut(directions, for: .milliseconds(random.oneIn(2) ? short : 3_500))
+        faults.cutOff([node], for: .milliseconds(random.oneIn(2) ? short : 3_500))
         return node
     }
 
     /// Whether a reply that arrives now must hold on all nodes. It need not if a node was unreachable or slow.
     private func holdsEverywhere(asked: Instant) -> Bool {
         now - asked < BindingRounds.answerTimeout && simulation.isUndisturbed
-            && nodes.allSatisfy { a in nodes.allSatisfy { b in a >= b || network.isCalm(a, b, since: asked) } }
+            && nodes.allSatisfy { a in nodes.allSatisfy { b in a >= b || network.isStable(a, b, since: asked) } }
     }
 
     private func publish(
         key: String, through process: SimulatedProcess, expecting isBound: Bool, next: @escaping () -> Void
     ) {
         let checker = queueChecker
-        guard let first = checker.topology.queue(BindingRounds.first, vhost: "/")?.group,
-            let second = checker.topology.queue(BindingRounds.second, vhost: "/")?.group,
+        guard let first = checker.topology.queue(BindingRounds.first)?.group,
+            let second = checker.topology.queue(BindingRounds.second)?.group,
             let channel = process.clients.openChannel()
         else { return next() }
         let stamp = checker.newMessage(checker.newPublisher(of: first), PublishOptions(), andTo: [second])

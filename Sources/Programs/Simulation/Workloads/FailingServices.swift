@@ -29,7 +29,7 @@ enum FailingServices {
         delay: ["x-message-ttl": .int64(20), "x-dead-letter-exchange": ""],
     ]
 
-    static let letterTargets = [full, healthy]
+    static let deadLetterTargets = [full, healthy]
 
     static func contains(_ queue: String) -> Bool { queue.hasPrefix(prefix) }
 
@@ -37,16 +37,15 @@ enum FailingServices {
     static func target(of stamp: MessageStamp) -> String { stamp.number == burst ? healthy : full }
 
     /// Declares the queues, or runs one of the applications, through any node.
-    static func turn(_ simulation: Simulation) {
+    static func nextStep(_ simulation: Simulation) {
         guard let process = simulation.process(simulation.anyNode), simulation.random.oneIn(4) else { return }
         process.loop(after: .zero) { [unowned simulation, unowned process] in
             guard !simulation.isDraining, let channel = process.clients.openChannel() else { return }
             let topology = process.shard.topology
             let name = [delay, events, tasks, tasks][Int(simulation.random.next(below: 4))]
-            guard let queue = topology.queue(name, vhost: "/"),
-                !topology.bindings(destination: .queue(delay), vhost: "/").isEmpty
+            guard let queue = topology.queue(name), !topology.bindings(destination: .queue(delay), vhost: "/").isEmpty
             else { return declare(channel) }
-            if simulation.queueChecker.models[queue.group]?.owedCount ?? 0 < (name == delay ? 60 : 1) {
+            if simulation.queueChecker.models[queue.group]?.unconsumedCount ?? 0 < (name == delay ? 60 : 1) {
                 publish(to: queue, channel, simulation.queueChecker)
             }
             if name == delay { channel.close {} } else { consume(name, channel, simulation) }
@@ -54,22 +53,22 @@ enum FailingServices {
     }
 
     /// Describes a dead letter that waits although its own target is not full.
-    static func delayedLetter(_ simulation: Simulation) -> String? {
-        guard let queue = simulation.topology.queue(delay, vhost: "/"),
+    static func delayedDeadLetter(_ simulation: Simulation) -> String? {
+        guard let queue = simulation.topology.queue(delay),
             let model = simulation.queueChecker.models[queue.group], model.behaviour.backsOffInOrder
         else { return nil }
         let waiting = model.live.values.filter { $0.stamp.number == burst && $0.death != nil }.map(\.stamp.message)
         if waiting.isEmpty {
-            simulation.coverage.add(.blockedLetter, UInt64(model.machine.contents.blockedLetters.count))
+            simulation.coverage.add(.blockedDeadLetter, UInt64(model.machine.contents.blockedLetters.count))
         }
         return waiting.min().map { "message \($0) is still in \(queue.group), which holds \(model.description)" }
     }
 
     private static func declare(_ channel: SimulatedChannel) {
         for (name, arguments) in arguments {
-            channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments))) { _ in }
+            channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments)))
         }
-        channel.ask(.queueBind(QueueBind(queue: delay, exchange: "amq.fanout", routingKey: ""))) { _ in }
+        channel.ask(.queueBind(QueueBind(queue: delay, exchange: "amq.fanout", routingKey: "")))
         channel.close {}
     }
 
@@ -80,20 +79,17 @@ enum FailingServices {
                 queue.name == delay
                 ? BasicPublish(exchange: "amq.fanout", routingKey: number == burst ? healthy : full)
                 : BasicPublish(routingKey: queue.name)
-            checker.newMessage(publisher, PublishOptions()).body(count: MessageStamp.size).withUnsafeBytes {
-                channel.publish(publish, BasicProperties(), $0)
-            }
+            channel.publish(publish, checker.newMessage(publisher, PublishOptions()))
         }
     }
 
     private static func consume(_ queue: String, _ channel: SimulatedChannel, _ simulation: Simulation) {
-        channel.onMethod = { [unowned channel, unowned simulation] heard in
-            guard case .basicDeliver(let delivery) = heard.method,
-                let stamp = heard.body.withUnsafeBytes({ MessageStamp($0) })
+        channel.onMethod = { [unowned channel, unowned simulation] incoming in
+            guard case .basicDeliver(let delivery) = incoming.method, let stamp = MessageStamp(incoming.body)
             else { return }
-            let failures = heard.headers?["x-delivery-count"]?.integer ?? 0
+            let failures = incoming.headers?["x-delivery-count"]?.integer ?? 0
             if queue == tasks && stamp.number == burst {
-                if failures > 0 { simulation.coverage.add(.blamedPoison) }
+                if failures > 0 { simulation.coverage.add(.poisonMessage) }
                 channel.close {}
             } else if queue == events && stamp.number == 1 && failures <= 10 {
                 if failures == 10 { simulation.coverage.add(.backOff) }
@@ -104,8 +100,8 @@ enum FailingServices {
                 }
             }
         }
-        channel.ask(.basicQos(BasicQos(prefetchCount: queue == events ? 1 : UInt16(burst)))) { _ in }
-        channel.ask(.basicConsume(BasicConsume(queue: queue, consumerTag: queue))) { _ in }
+        channel.ask(.basicQos(BasicQos(prefetchCount: queue == events ? 1 : UInt16(burst))))
+        channel.ask(.basicConsume(BasicConsume(queue: queue, consumerTag: queue)))
         channel.process.loop(after: .milliseconds(500)) { [weak channel] in channel?.close {} }
     }
 }

@@ -19,7 +19,7 @@ final class FreshQueues {
 
     static func contains(_ queue: QueueRecord) -> Bool { queue.name.hasPrefix(prefix) }
 
-    func turn() {
+    func nextStep() {
         guard let process = simulation.process(simulation.anyNode) else { return }
         process.loop(after: .zero) { [unowned self] in
             guard let channel = process.clients.openChannel() else { return }
@@ -33,7 +33,7 @@ final class FreshQueues {
         }
     }
 
-    private var anyName: String { names[Int(simulation.random.next(below: UInt64(names.count)))] }
+    private var anyName: String { simulation.random.pick(from: names) }
 
     private func declare(_ channel: SimulatedChannel, _ process: SimulatedProcess) {
         number += 1
@@ -41,17 +41,17 @@ final class FreshQueues {
         channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true))) { [unowned self] _ in
             guard simulation.random.oneIn(3) else { return bind(name, channel) }
             // Nodes that are cut off meanwhile will still know the deleted queue under this name.
-            process.loop(after: simulation.some(.milliseconds(1), .seconds(1))) { [unowned self] in
+            process.loop(after: simulation.randomTime(.milliseconds(1), .seconds(1))) { [unowned self] in
                 replace(name, channel)
             }
         }
     }
 
     private func replace(_ name: String, _ channel: SimulatedChannel) {
-        guard let old = simulation.topology.queue(name, vhost: "/")?.group else { return }
+        guard let old = simulation.topology.queue(name)?.group else { return }
         simulation.trace.log("\(name), \(old), is to be replaced")
         simulation.queueChecker.deleted(old)
-        channel.ask(.queueDelete(QueueDelete(queue: name))) { _ in }
+        channel.ask(.queueDelete(QueueDelete(queue: name)))
         channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true))) { [unowned self] _ in
             simulation.coverage.add(.replacedQueue)
             bind(name, channel)
@@ -68,11 +68,9 @@ final class FreshQueues {
     private func publish(to name: String, _ channel: SimulatedChannel) {
         let checker = simulation.queueChecker
         // The queue may have been deleted by a client that never got the answer.
-        guard let group = checker.topology.queue(name, vhost: "/")?.group else { return channel.close {} }
+        guard let group = checker.topology.queue(name)?.group else { return channel.close {} }
         simulation.coverage.add(.freshPublish)
-        if simulation.random.oneIn(3) {
-            channel.ask(.queueDeclare(QueueDeclare(queue: name, passive: true))) { _ in }
-        }
+        if simulation.random.oneIn(3) { channel.ask(.queueDeclare(QueueDeclare(queue: name, passive: true))) }
         let client = SimulatedAMQPClient(channel)
         client.onEvent = { [unowned client] event in
             switch event {
@@ -100,7 +98,7 @@ final class FreshQueues {
 
     private func delete(_ name: String, _ channel: SimulatedChannel) {
         let checker = simulation.queueChecker
-        guard let group = checker.topology.queue(name, vhost: "/")?.group else { return channel.close {} }
+        guard let group = checker.topology.queue(name)?.group else { return channel.close {} }
         // Until all nodes can seal a queue, `if-empty` is checked against possibly stale counts.
         let knowSeals = simulation.processes.allSatisfy { $0.shard.topology.isEnabled(.orderedQueueCommands) }
         let isConditional = !simulation.random.oneIn(3) && knowSeals
@@ -111,8 +109,9 @@ final class FreshQueues {
             names.removeAll { $0 == name }
             checker.deleted(group)
         }
-        channel.onMethod = { heard in
-            if case .channelClose(let close) = heard.method, close.replyCode == ReplyCode.preconditionFailed.rawValue {
+        channel.onMethod = { incoming in
+            if case .channelClose(let close) = incoming.method, close.replyCode == ReplyCode.preconditionFailed.rawValue
+            {
                 self.simulation.trace.log("\(name) is kept: \(close.replyText)")
                 checker.keptFromDeletion(group)
             }

@@ -14,7 +14,7 @@ final class LeasedQueues {
     static func contains(_ queue: QueueRecord) -> Bool { queue.name.hasPrefix(prefix) }
 
     /// Declares one of the queues, and consumes from it for a while.
-    func turn() {
+    func nextStep() {
         guard let process = simulation.process(simulation.anyNode) else { return }
         let number = simulation.random.next(below: LeasedQueues.count)
         process.loop(after: .zero) { [self] in
@@ -22,10 +22,9 @@ final class LeasedQueues {
             let name = "\(LeasedQueues.prefix)\(number)"
             let arguments: FieldTable = number == 0 ? [:] : ["x-expires": .int64(Int64(number) * 100)]
             channel.ask(
-                .queueDeclare(QueueDeclare(queue: name, durable: true, autoDelete: number == 0, arguments: arguments))
-            ) { _ in }
+                .queueDeclare(QueueDeclare(queue: name, durable: true, autoDelete: number == 0, arguments: arguments)))
             channel.ask(.basicConsume(BasicConsume(queue: name, consumerTag: name))) { [self] _ in
-                process.loop(after: simulation.some(.milliseconds(1), .milliseconds(300))) {
+                process.loop(after: simulation.randomTime(.milliseconds(1), .milliseconds(300))) {
                     channel.ask(.basicCancel(BasicCancel(consumerTag: name))) { _ in channel.close {} }
                 }
             }

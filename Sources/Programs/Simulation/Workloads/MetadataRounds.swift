@@ -37,7 +37,7 @@ final class MetadataRounds: SimulationComponent {
     private var host: String { "round-\(number)" }
 
     /// Requests the next change, unless the last one is still pending.
-    func turn() {
+    func nextStep() {
         if let change {
             let isAlive = simulation.process(change.request.node)?.shard.incarnation == change.request.incarnation
             if !isAlive || now - change.since >= MetadataRounds.timeout { restart() }

@@ -21,11 +21,11 @@ final class PolicyRounds: SimulationComponent {
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
-    func turn() {
+    func nextStep() {
         let checker = queueChecker
         if let since = changingSince, now - since >= PolicyRounds.timeout { changingSince = nil }
         guard changingSince == nil, let process = simulation.process(anyNode),
-            let queue = checker.topology.queue(PolicyRounds.queue, vhost: "/")
+            let queue = checker.topology.queue(PolicyRounds.queue)
         else { return }
         for (message, _) in rejected {
             if case .discarded?? = checker.models[queue.group]?.fates[message] {
@@ -52,7 +52,7 @@ final class PolicyRounds: SimulationComponent {
         isSet = nil
         let policy = PolicyRecord(
             kind: .user, vhost: "/", name: "letters", pattern: "^\(PolicyRounds.queue)$", scope: .queues,
-            definition: ["dead-letter-exchange": .string(QueueProfile.letters)])
+            definition: ["dead-letter-exchange": .string(QueueProfile.deadLetters)])
         let command: TopologyCommand = next ? .putPolicy(policy) : .deletePolicy(.user, vhost: "/", name: "letters")
         process.broker.propose(command) { [self] result in
             changingSince = nil
@@ -68,11 +68,9 @@ final class PolicyRounds: SimulationComponent {
         let checker = queueChecker
         guard let channel = process.clients.openChannel() else { return }
         let stamp = checker.newMessage(checker.newPublisher(of: queue.group), PublishOptions())
-        stamp.body(count: MessageStamp.size).withUnsafeBytes {
-            channel.publish(BasicPublish(routingKey: queue.name), BasicProperties(), $0)
-        }
-        channel.ask(.basicGet(BasicGet(queue: queue.name))) { [self] heard in
-            if case .basicGetOk(let get) = heard.method, let stamp = heard.body.withUnsafeBytes({ MessageStamp($0) }) {
+        channel.publish(BasicPublish(routingKey: queue.name), stamp)
+        channel.ask(.basicGet(BasicGet(queue: queue.name))) { [self] incoming in
+            if case .basicGetOk(let get) = incoming.method, let stamp = MessageStamp(incoming.body) {
                 if isSet == true { rejected.append((stamp.message, now)) }
                 channel.send(.basicReject(BasicReject(deliveryTag: get.deliveryTag, requeue: isSet != true)))
             }

@@ -23,22 +23,22 @@ final class QueueMover {
         self.target = target
         publisher = pool.simulation.queueChecker.newPublisher(of: target.group)
         channel.onMethod = { [unowned self] in handle($0, source) }
-        channel.ask(.txSelect(TxSelect())) { _ in }
-        channel.ask(.basicQos(BasicQos(prefetchCount: 16))) { _ in }
-        channel.ask(.basicConsume(BasicConsume(queue: source.name, consumerTag: "mover"))) { _ in }
+        channel.ask(.txSelect(TxSelect()))
+        channel.ask(.basicQos(BasicQos(prefetchCount: 16)))
+        channel.ask(.basicConsume(BasicConsume(queue: source.name, consumerTag: "mover")))
     }
 
     var isOpen: Bool { channel.isOpen }
     var isSettled: Bool { channel.isSettled && waiting.isEmpty }
 
-    private func handle(_ heard: ReceivedMethod, _ source: QueueRecord) {
-        switch heard.method {
+    private func handle(_ incoming: ReceivedMethod, _ source: QueueRecord) {
+        switch incoming.method {
         case .basicDeliver(let deliver):
             let consumer = SimulatedConsumer("mover", prefetch: 16)
             checker.delivered(
-                source.group, by: pool.process, consumer, isRedelivered: deliver.redelivered, heard.body)
-            guard let stamp = heard.body.withUnsafeBytes({ MessageStamp($0) }),
-                let message = checker.message(stamp, in: source.group, takesLetters: false)
+                source.group, by: pool.process, consumer, isRedelivered: deliver.redelivered, incoming.body)
+            guard let stamp = MessageStamp(incoming.body),
+                let message = checker.message(stamp, in: source.group, getsDeadLetters: false)
             else { return }
             waiting.append((deliver.deliveryTag, message))
             let wait = Interval(nanoseconds: pool.random.next(below: 20_000_000))
@@ -65,18 +65,16 @@ final class QueueMover {
         guard channel.isOpen, !isCommitting, !waiting.isEmpty else { return }
         isCommitting = true
         let count = min(waiting.count, Int(1 + pool.random.next(below: 4)))
-        let isTakenBack = !simulation.isDraining && pool.random.oneIn(8)
+        let isRollback = !simulation.isDraining && pool.random.oneIn(8)
         copies = []
         for (tag, message) in waiting.prefix(count) {
             let stamp = checker.newMessage(publisher, PublishOptions())
             copies.append(stamp.message)
-            if isTakenBack { checker.withdrawn(stamp.message) } else { checker.copied(message, as: stamp.message) }
-            stamp.body(count: MessageStamp.size).withUnsafeBytes {
-                channel.publish(BasicPublish(routingKey: target.name), BasicProperties(), $0)
-            }
+            if isRollback { checker.withdrawn(stamp.message) } else { checker.copied(message, as: stamp.message) }
+            channel.publish(BasicPublish(routingKey: target.name), stamp)
             channel.send(.basicAck(BasicAck(deliveryTag: tag)))
         }
-        guard !isTakenBack else {
+        guard !isRollback else {
             return channel.ask(.txRollback(TxRollback())) { [unowned self] _ in
                 isCommitting = false
                 move()

@@ -13,16 +13,17 @@ struct QueueProfile {
     /// A queue without a delivery limit. Every message must be consumed eventually, however many consumers fail.
     static let plain = QueueProfile(arguments: ["x-delivery-limit": .int64(-1)])
     /// The name of the dead-letter exchange and of its queue.
-    static let letters = "letters"
+    static let deadLetters = "letters"
 
-    static let letterTargets = [letters] + RetryCycle.letterTargets.values.sorted() + FailingServices.letterTargets
+    static let deadLetterTargets =
+        [deadLetters] + RetryCycle.deadLetterTargets.values.sorted() + FailingServices.deadLetterTargets
 
-    static func takesLetters(_ queue: String?) -> Bool { letterTargets.contains { $0 == queue } }
+    static func getsDeadLetters(_ queue: String?) -> Bool { deadLetterTargets.contains { $0 == queue } }
 
     /// The queue to which `source` dead-letters a message.
-    static func letterTarget(of stamp: MessageStamp, from source: String) -> String {
+    static func deadLetterTarget(of stamp: MessageStamp, from source: String) -> String {
         if FailingServices.contains(source) { return FailingServices.target(of: stamp) }
-        return RetryCycle.letterTargets[source] ?? letters
+        return RetryCycle.deadLetterTargets[source] ?? deadLetters
     }
 
     private init(arguments: FieldTable) { self.arguments = arguments }
@@ -36,7 +37,7 @@ struct QueueProfile {
                 fields.append((name, .int64(Int64(1 + random.next(below: 2 << random.next(below: bits))))))
             }
         }
-        if !random.oneIn(3) { fields.append(("x-dead-letter-exchange", .string(QueueProfile.letters))) }
+        if !random.oneIn(3) { fields.append(("x-dead-letter-exchange", .string(QueueProfile.deadLetters))) }
         switch random.next(below: 3) {
         case 0: fields.append(("x-queue-type", .string("quorum")))
         case 1:

@@ -44,7 +44,7 @@ final class QueueWorkload: CustomStringConvertible {
         switch (pool.random.next(below: 1_000), client as? SimulatedAMQPClient) {
         case (600..<790, _) where isSource: publish()
         case (600..<700, _): if attached.count < 2 { consume() } else { publish() }
-        case (700..<760, let amqp?) where !isServedAlone: get(amqp)
+        case (700..<760, let amqp?) where !hasSingleActiveConsumer: get(amqp)
         case (760..<775, _): cancel()
         case (775..<790, let amqp?): setPrefetch(amqp)
         case (790..<800, _): client.close { [unowned self] in end() }
@@ -56,7 +56,7 @@ final class QueueWorkload: CustomStringConvertible {
     /// Whether a `QueueMover` consumes from the queue.
     private var isSource: Bool { simulation.plan.isMoved(queue.name) }
     /// Whether the queue has a single active consumer, which rules out gets.
-    private var isServedAlone: Bool { profile.arguments["x-single-active-consumer"] == .bool(true) }
+    private var hasSingleActiveConsumer: Bool { profile.arguments["x-single-active-consumer"] == .bool(true) }
     private var attached: [SimulatedConsumer] { consumers.filter { !$0.isCancelled } }
 
     private func publish() {
@@ -69,16 +69,14 @@ final class QueueWorkload: CustomStringConvertible {
 
     /// Limits the backlog of work queues, which are slower than their publishers. The model's cost grows with it.
     private func hasRoom(_ name: String) -> Bool {
-        guard simulation.options.hasWorkQueues, let queue = simulation.topology.queue(name, vhost: "/") else {
-            return true
-        }
+        guard simulation.options.hasWorkQueues, let queue = simulation.topology.queue(name) else { return true }
         return client.unconfirmed.count < 6 && simulation.queueChecker.models[queue.group]?.live.count ?? 0 < 40
     }
 
     func publishOne() {
         let options = profile.publishers.options(&pool.random)
         let second = queue.name == "q1" && pool.isPairBound && pool.random.oneIn(4) && hasRoom("q2")
-        let others = second ? [simulation.topology.queue("q2", vhost: "/")?.group].compactMap(\.self) : []
+        let others = second ? [simulation.topology.queue("q2")?.group].compactMap(\.self) : []
         let stamp = simulation.queueChecker.newMessage(publisher, options, andTo: others)
         var message = OutgoingMessage(stamp, exchange: others.isEmpty ? "" : ClientPool.pair, routingKey: queue.name)
         message.options = options
@@ -172,7 +170,7 @@ final class QueueWorkload: CustomStringConvertible {
         deliveries.append((delivery.tag, consumer, message))
         // A single active consumer is exempt: after its node was unreachable, it may hold revoked deliveries too.
         let held = deliveries.count { $0.consumer === consumer }
-        if !consumer.tag.isEmpty && !isServedAlone && held > consumer.prefetch {
+        if !consumer.tag.isEmpty && !hasSingleActiveConsumer && held > consumer.prefetch {
             simulation.fail(
                 "credit", "\(consumer.tag) of \(queue.name) holds \(held), its prefetch limit is \(consumer.prefetch)")
         }
@@ -223,7 +221,7 @@ final class SimulatedConsumer {
     var hasPriority = false
     var isCancelled = false
     /// The number of the newest first-time delivery, for each publisher and priority.
-    var newest: [PublisherLine: UInt64] = [:]
+    var newest: [OrderingKey: UInt64] = [:]
 
     init(_ tag: String, prefetch: Int) {
         self.tag = tag
@@ -232,7 +230,7 @@ final class SimulatedConsumer {
 }
 
 /// Identifies a publisher's messages of one priority or one group key, which must be delivered in order.
-struct PublisherLine: Hashable {
+struct OrderingKey: Hashable {
     var publisher: UInt64
     var priority: UInt8?
     var key: String?

@@ -11,7 +11,7 @@ final class ReconnectingClient {
     private let queue: String
     private let speaksSTOMP: Bool
     private var random: SeededRandom
-    private weak var user: QueueWorkload?
+    private weak var workload: QueueWorkload?
     /// The node of the current or the most recent connection.
     private var node: NodeID?
     private var hasLostNode = false
@@ -31,7 +31,7 @@ final class ReconnectingClient {
         }
         guard !queues.isEmpty else { return [] }
         return (0..<3).map { index in
-            let queue = queues[Int(random.next(below: UInt64(queues.count)))]
+            let queue = random.pick(from: queues)
             return ReconnectingClient(simulation, queue: queue, speaksSTOMP: index > 0, seed: random.next())
         }
     }
@@ -50,41 +50,41 @@ final class ReconnectingClient {
 
     func start() {
         simulation.scheduler.after(.milliseconds(5 + random.next(below: 60))) { [unowned self] in
-            turn()
+            nextStep()
             start()
         }
     }
 
-    private func turn() {
-        if !hasLostNode, user?.isOpen == true, let process = node.flatMap(simulation.process) {
+    private func nextStep() {
+        if !hasLostNode, workload?.isOpen == true, let process = node.flatMap(simulation.process) {
             return process.loop(after: .zero) { [unowned self] in
-                guard !simulation.isDraining, let user, user.isOpen else { return }
+                guard !simulation.isDraining, let workload, workload.isOpen else { return }
                 simulation.countOperation()
-                user.operate()
+                workload.operate()
             }
         }
         let candidates = simulation.processes.filter { $0.node != node }
         guard !candidates.isEmpty, hasLostNode || !simulation.isDraining else { return }
-        let process = candidates[Int(random.next(below: UInt64(candidates.count)))]
+        let process = random.pick(from: candidates)
         process.loop(after: .zero) { [unowned self, unowned process] in connect(to: process) }
     }
 
     private func connect(to process: SimulatedProcess) {
         // An attempt that waited for a stalled node may have been overtaken by another.
-        guard hasLostNode || user?.isOpen != true, let record = process.broker.oldestTopology.queue(queue, vhost: "/"),
-            let user = process.clients.open(record, speaksSTOMP: speaksSTOMP)
+        guard hasLostNode || workload?.isOpen != true, let record = process.broker.oldestTopology.queue(queue),
+            let workload = process.clients.open(record, speaksSTOMP: speaksSTOMP)
         else { return }
-        self.user?.onNodeDeath = { _ in }
-        self.user = user
+        self.workload?.onNodeDeath = { _ in }
+        self.workload = workload
         node = process.node
-        user.onNodeDeath = { [unowned self] unconfirmed in
+        workload.onNodeDeath = { [unowned self] unconfirmed in
             hasLostNode = true
             resendCount = unconfirmed
         }
         if hasLostNode { simulation.coverage.add(.reconnection) }
         simulation.coverage.add(.resentMessage, UInt64(resendCount))
-        user.drain()
-        for _ in 0..<resendCount { user.publishOne() }
+        workload.drain()
+        for _ in 0..<resendCount { workload.publishOne() }
         hasLostNode = false
         resendCount = 0
     }

@@ -18,7 +18,7 @@ final class ReplacedQueues: SimulationComponent {
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
-    func turn() {
+    func nextStep() {
         guard now >= nextRound, simulation.size >= 5,
             processes.allSatisfy({ $0.broker.oldestTopology.isEnabled(.fencedDeletions) })
         else { return }
@@ -42,16 +42,14 @@ final class ReplacedQueues: SimulationComponent {
     }
 
     private func partition(_ name: String) {
-        guard hasFaults, now >= max(nextRound, faults.pausedUntil), let old = topology.queue(name, vhost: "/")
-        else { return }
+        guard hasFaults, now >= max(nextRound, faults.pausedUntil), let old = topology.queue(name) else { return }
         let minority = Array(old.members.prefix(2))
         let majority = nodes.filter { !minority.contains($0) }
         guard let publisher = pick(minority), let deleter = pick(majority),
             let declarer = pick(majority), let process = simulation.process(deleter)
         else { return }
         nextRound = now + ReplacedQueues.partitionTime * 3
-        let directions = minority.flatMap { a in majority.flatMap { b in [(a, b), (b, a)] } }
-        faults.cut(directions, for: ReplacedQueues.partitionTime)
+        faults.cutOff(minority, for: ReplacedQueues.partitionTime)
         queueChecker.deleted(old.group)
         // As over HTTP, the deletion does not wait for the queue's counts.
         process.loop(after: .zero) { [self, unowned process] in
@@ -65,9 +63,7 @@ final class ReplacedQueues: SimulationComponent {
 
     private func publish(replacing old: QueueRecord, on channel: SimulatedChannel) {
         let checker = queueChecker
-        guard let group = checker.topology.queue(old.name, vhost: "/")?.group, group != old.group else {
-            return channel.close {}
-        }
+        guard let group = checker.topology.queue(old.name)?.group, group != old.group else { return channel.close {} }
         if channel.process.broker.topology.queue(group: old.group) != nil {
             simulation.coverage.add(.publishToReplacedQueue)
         }

@@ -18,17 +18,17 @@ enum RetryCycle {
     static let deadLetterWindow: UInt32 = 8
 
     /// The target of each queue's dead letters.
-    static let letterTargets = [work: retry, retry: work]
+    static let deadLetterTargets = [work: retry, retry: work]
 
     static func contains(_ queue: String) -> Bool { queue == work || queue == retry }
 
     /// Declares the queues, or lets the worker reject a batch of messages, through any node.
-    static func turn(_ simulation: Simulation) {
+    static func nextStep(_ simulation: Simulation) {
         guard let process = simulation.process(simulation.anyNode), simulation.random.oneIn(12) else { return }
         process.loop(after: .zero) { [unowned simulation, unowned process] in
             guard !simulation.isDraining, let channel = process.clients.openChannel() else { return }
             let topology = process.shard.topology
-            if let queue = topology.queue(work, vhost: "/"), topology.queue(retry, vhost: "/") != nil {
+            if let queue = topology.queue(work), topology.queue(retry) != nil {
                 fail(at: queue, channel, simulation.queueChecker)
             } else {
                 declare(retry, target: work, lifetime: 20, channel)
@@ -45,17 +45,15 @@ enum RetryCycle {
         arguments["x-dead-letter-exchange"] = .string("")
         arguments["x-dead-letter-routing-key"] = .string(target)
         if let lifetime { arguments["x-message-ttl"] = .int64(lifetime) }
-        channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments))) { _ in }
+        channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments)))
     }
 
     /// Alternates publishes and gets, to stay within the length limit, and then rejects all the messages.
     private static func fail(at queue: QueueRecord, _ channel: SimulatedChannel, _ checker: QueueChecker) {
         let publisher = checker.newPublisher(of: queue.group)
         for _ in 0..<burst {
-            checker.newMessage(publisher, PublishOptions()).body(count: MessageStamp.size).withUnsafeBytes {
-                channel.publish(BasicPublish(routingKey: work), BasicProperties(), $0)
-            }
-            channel.ask(.basicGet(BasicGet(queue: work))) { _ in }
+            channel.publish(BasicPublish(routingKey: work), checker.newMessage(publisher, PublishOptions()))
+            channel.ask(.basicGet(BasicGet(queue: work)))
         }
         channel.send(.basicNack(BasicNack(deliveryTag: 0, multiple: true, requeue: false)))
         channel.close {}

@@ -9,13 +9,13 @@ struct LastingOutages: SimulationComponent {
     private var layout: ClusterLayout { plan.layout }
 
     /// Runs one outage in the final phase of half of the runs with `--nodes` or `--zones`.
-    func endureAny() throws {
+    func runIfDrawn() throws {
         guard simulation.failure == nil, options.choosesLayout, random.oneIn(2), simulation.lostNode == nil,
             directories.isSettled, health.canSpare([]), let voter = pick(cluster.metadataVoters)
         else { return }
-        try awaitWholeCluster()
+        try awaitHealthyCluster()
         // The remaining nodes must have intact logs.
-        let node = simulation.isSuspect(faults.damagedNode) ? faults.damagedNode : voter
+        let node = simulation.wasDamaged(faults.damagedNode) ? faults.damagedNode : voter
         if layout.zones >= 3 && random.oneIn(2) {
             // Many seeds have slow disks and tiny windows.
             try loseZone(around: node, confirmLimit: .seconds(10))
@@ -36,17 +36,19 @@ struct LastingOutages: SimulationComponent {
             layout.spread(of: queue.record.members) == 3, invariant: "placement",
             "a new queue is placed on \(queue.record.members)")
         try queue.publish(through: gateway)
-        try awaitWholeCluster()
+        try awaitHealthyCluster()
         let began = now
         let healed = simulation.coverage[.healedReplica]
         if random.oneIn(2) {
-            for lost in zone { simulation.crash(lost, isMachine: true) }
+            for lost in zone { simulation.crash(lost, isPowerLoss: true) }
             simulation.keptDown.formUnion(zone)
         } else {
             for lost in zone { for other in others { script.cut(lost, other) } }
         }
         try queue.publish(through: gateway, invariant: "zone loss", within: confirmLimit)
-        try reach("the other zones serve", invariant: "zone loss", within: .seconds(20)) { unserved(without: zone) }
+        try eventually("the other zones serve", invariant: "zone loss", within: .seconds(20)) {
+            unserved(without: zone)
+        }
         if let delay = plan.shard.healing.after, zone.count > 1, zone.count * 3 >= simulation.size {
             simulation.advance(to: max(now, began + delay + .seconds(2)))
             try script.require(
@@ -82,17 +84,17 @@ struct LastingOutages: SimulationComponent {
         let earlier = simulation.raftChecker.configurations.mapValues(\.count)
         let voters = cluster.metadataVoters
         cluster.healing.restartCount()
-        simulation.crash(node, isMachine: random.oneIn(2))
+        simulation.crash(node, isPowerLoss: random.oneIn(2))
         simulation.keptDown.insert(node)
         if replacesVoter {
-            try reach("\(node) is replaced as a voter", invariant: "metadata voters", within: .seconds(20)) {
-                cluster.flawOfVoters
+            try eventually("\(node) is replaced as a voter", invariant: "metadata voters", within: .seconds(20)) {
+                cluster.voterProblem
             }
             let least = (voters.count, layout.spread(of: voters.filter { $0 != node }))
             try checkSteps(of: .topology, after: earlier, least: least, invariant: "metadata voters")
             simulation.coverage.add(.replacedVoter)
         }
-        try reach("the replicas of \(node) are rebuilt", invariant: "healing finishes", within: .seconds(60)) {
+        try eventually("the replicas of \(node) are rebuilt", invariant: "healing finishes", within: .seconds(60)) {
             queues.first { topology.queue(group: $0.group)?.replica(on: node) != nil }
                 .map { "\($0.name) has " + health.states(of: $0.group) }
         }
@@ -138,18 +140,18 @@ struct LastingOutages: SimulationComponent {
         network.healAll()
         simulation.keptDown = []
         for node in nodes { simulation.start(node) }
-        try awaitWholeCluster()
+        try awaitHealthyCluster()
     }
 
-    private func awaitWholeCluster() throws {
-        try reach("the cluster is complete", invariant: "liveness", within: .seconds(40)) {
+    private func awaitHealthyCluster() throws {
+        try eventually("the cluster is complete", invariant: "liveness", within: .seconds(40)) {
             guard cluster.isConnected else { return "some nodes are not in contact" }
-            return health.leaderlessGroup ?? health.voteless ?? health.knownAlarm
+            return health.leaderlessGroup ?? health.missingVoter ?? health.knownAlarm
         }
     }
 
-    private func reach(_ aim: String, invariant: String, within limit: Interval, _ problem: () -> String?) throws {
-        simulation.reach(aim, invariant: invariant, within: limit, problem)
+    private func eventually(_ aim: String, invariant: String, within limit: Interval, _ problem: () -> String?) throws {
+        simulation.eventually(aim, invariant: invariant, within: limit, problem)
         try script.sleep(.zero)
     }
 }

@@ -25,7 +25,7 @@ final class VirtualCluster: SimulationComponent {
     func zone(around node: NodeID) -> [NodeID] { nodes.filter { layout.zone(of: $0) == layout.zone(of: node) } }
 
     /// The voters of the metadata and the members of the first queue.
-    var busyNodes: [NodeID] { metadataVoters + (topology.queue("q1", vhost: "/")?.members ?? []) }
+    var busyNodes: [NodeID] { metadataVoters + (topology.queue("q1")?.members ?? []) }
 
     /// Whether all nodes serve, reach each other, and know each other's zones.
     var isConnected: Bool {
@@ -83,21 +83,21 @@ final class VirtualCluster: SimulationComponent {
     }
 
     /// Describes a poor choice of metadata voters, or a running node that has another configuration.
-    var flawOfVoters: String? {
+    var voterProblem: String? {
         let members = committedMembers
         let voters = metadataVoters
-        let sound = processes.filter { health.isCounted($0.node, in: .topology) }
-        for process in sound {
+        let intact = processes.filter { health.canVote($0.node, in: .topology) }
+        for process in intact {
             guard members.contains(where: { $0.node == process.node && $0.store == process.shard.store }),
                 process.shard.inspector.configurations(of: .topology).last?.descriptor.members == members
             else { return "\(process.node) does not follow the metadata's voters \(voters)" }
         }
         guard voters.count == voterCount(of: .topology) else { return "the metadata has the voters \(voters)" }
-        let learners = sound.map(\.node).filter { !voters.contains($0) }
+        let learners = intact.map(\.node).filter { !voters.contains($0) }
         for voter in voters {
             let others = voters.filter { $0 != voter }
-            let crowd = sound.contains { $0.node == voter } ? layout.neighbors(of: voter, in: others) : Int.max
-            if let better = learners.first(where: { layout.neighbors(of: $0, in: others) < crowd }) {
+            let neighbors = intact.contains { $0.node == voter } ? layout.neighbors(of: voter, in: others) : Int.max
+            if let better = learners.first(where: { layout.neighbors(of: $0, in: others) < neighbors }) {
                 return "\(better) should replace \(voter) among the metadata's voters \(voters)"
             }
         }

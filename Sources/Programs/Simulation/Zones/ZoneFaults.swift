@@ -7,30 +7,29 @@ struct ZoneFaults: SimulationComponent {
     unowned let simulation: Simulation
 
     func begin() {
-        faults.chain(plan.layout.zoneOutage) { hitZone() }
-        faults.chain(plan.layout.longAbsence) {
+        faults.every(plan.layout.zoneOutage) { hitZone() }
+        faults.every(plan.layout.longAbsence) {
             guard simulation.keptDown.isEmpty else { return }
-            keepDown([anyNode], for: some(.seconds(2), .seconds(6)))
+            keepDown([anyNode], for: randomTime(.seconds(2), .seconds(6)))
         }
-        faults.chain(plan.layout.joiners > 0 ? options.duration / 8 : nil) { grow() }
+        faults.every(plan.layout.joiners > 0 ? options.duration / 8 : nil) { grow() }
     }
 
     private func hitZone() {
         let zone = cluster.zone(around: anyNode)
         if random.oneIn(2) {
             simulation.coverage.add(.zoneLoss)
-            keepDown(zone, for: some(.milliseconds(200), .seconds(6)))
+            keepDown(zone, for: randomTime(.milliseconds(200), .seconds(6)))
         } else {
             simulation.coverage.add(.zonePartition)
-            let others = simulation.nodes.filter { !zone.contains($0) }
-            faults.cut(zone.flatMap { a in others.flatMap { b in [(a, b), (b, a)] } })
+            faults.cutOff(zone)
         }
     }
 
     private func keepDown(_ nodes: [NodeID], for time: Interval) {
         let running = nodes.filter { simulation.process($0) != nil }
-        let isMachine = random.oneIn(2)
-        for node in running { simulation.crash(node, isMachine: isMachine) }
+        let isPowerLoss = random.oneIn(2)
+        for node in running { simulation.crash(node, isPowerLoss: isPowerLoss) }
         simulation.keptDown.formUnion(running)
         scheduler.after(time) { if hasFaults { simulation.keptDown.subtract(running) } }
     }

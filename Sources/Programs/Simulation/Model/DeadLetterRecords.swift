@@ -3,7 +3,7 @@ import Messages
 import Primitives
 
 /// The dead letters that one queue has stored and settled, for `DeadLetterCheck`.
-struct LetterRecords {
+struct DeadLetterRecords {
     /// One death of a message. It has the same value in the source queue and in the target queue.
     struct Death: Hashable {
         let publisher: UInt64
@@ -45,7 +45,7 @@ struct LetterRecords {
         return count
     }
 
-    mutating func noteLife(of message: QueueModel.Message) {
+    mutating func notePossibleDeath(of message: QueueModel.Message) {
         possible.append(Death(of: message.stamp, count: message.earlierDeaths + 1))
     }
 
