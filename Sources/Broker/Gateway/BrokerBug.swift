@@ -1,4 +1,4 @@
-/// A rule of the gateway that the simulator breaks on purpose.
+/// A bug that the simulator plants in the gateway, to prove that its checks detect it.
 package enum BrokerBug: Sendable {
     /// A message counts as unroutable when this node's possibly stale metadata have no route for it.
     case trustsOwnMetadata
@@ -22,9 +22,9 @@ package enum BrokerBug: Sendable {
     case buriesEarly
     /// A dead letter is settled although its target queue has refused it.
     case settlesRefusedLetters
-    /// Each forwarder gives the dead letters numbers of its own.
+    /// Each node numbers the dead letters differently, which defeats their deduplication.
     case renumbersLetters
-    /// Dead letters carry no floor, so their targets forget by distance.
+    /// Dead letters carry no `DeadLetterFloor`, so their targets remember only a fixed range of recent numbers.
     case sendsNoFloor
     /// A conditional delete checks stale counts instead of sealing the queue.
     case deletesUnsealed
@@ -50,7 +50,7 @@ package enum BrokerBug: Sendable {
     case ignoresCredit
     /// The AMQP 1.0 adapter accepts a message without waiting for its confirm.
     case acceptsEarly
-    /// A fast worker is sent messages ahead although its queue has turned that off.
+    /// A fast consumer gets speculative deliveries although its queue has disabled them.
     case alwaysDeliversAhead
     /// A drain is completed without asking the queue for its ready messages.
     case drainsEarly
@@ -60,7 +60,7 @@ package enum BrokerBug: Sendable {
     case commitsRevokedDeliveries
     /// A closing channel uses the return reason `lost` before all nodes know it.
     case ignoresFeatureLevel
-    /// A skipped node refuses messages whose routes have not changed.
+    /// A node whose lease had expired refuses messages whose routes have not changed.
     case refusesForAnyRoute
     /// A publisher is not told that a partition keeps its messages from their queue.
     case hidesPartitions

@@ -11,10 +11,9 @@ package struct BrokerConfiguration: Sendable {
     package static let product = "Warren"
     /// `version` of the server properties: `x.y.z`, since clients parse it to tell what a RabbitMQ server can do.
     package static let version = "4.3.0"
-    /// Time a `queue.declare` waits for the leader's counts before it answers with zeros.
+    /// How long a `queue.declare` waits for the leader's counts before it answers with zeros.
     static let countsTimeout = Interval.seconds(2)
 
-    /// `cluster_name` of the server properties.
     package var clusterName = Topology.defaultClusterName
     /// The maximum frame size offered to clients, in bytes, including the framing; at least 8,192.
     package var frameMax: UInt32 = 131_072
@@ -39,7 +38,7 @@ package struct BrokerConfiguration: Sendable {
     package var consumersPerChannel: Int?
     package var logins = LoginOptions()
     package var queueDefaults = QueueDefaults()
-    /// Time a consume, get or purge waits for the queue's leader before its channel is closed with 541.
+    /// How long a consume, get or purge waits for the queue's leader before its channel is closed with 541.
     package var operationTimeout = Interval.seconds(60)
     /// The bytes of a connection's frames that may wait behind pending operations. Beyond that, it is not read.
     package var deferredLimit = 1 << 20
@@ -88,7 +87,6 @@ package struct BrokerConfiguration: Sendable {
 package struct QueueDefaults: Sendable {
     /// The queue's type, unless its virtual host has a default; nil if the operator has chosen none.
     package var type: QueueType?
-    /// The number of replicas of a quorum queue.
     package var groupSize = 3
 
 }

@@ -37,7 +37,7 @@ package protocol BrokerNode: AnyObject {
     func send(_ message: ClientMessage, group: GroupID, to node: NodeID)
     /// Calls `done` when no other event loop can overtake the messages that this one has sent to a node.
     func whenSent(to node: NodeID, _ done: @escaping () -> Void)
-    /// Makes the queues that this node leads hold back their deliveries to one of its event loops, or go on with them.
+    /// Pauses or resumes the deliveries from the queues that this node leads to one of its event loops.
     func setBackedUp(loop: UInt16, _ isBackedUp: Bool)
     /// Proposes a metadata change. `completion` runs once the local replica has applied it, or on failure.
     func propose(
@@ -62,16 +62,14 @@ package protocol BrokerNode: AnyObject {
     func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool)
     /// Reports which nodes of the cluster have an alarm.
     func setAlarmedNodes(_ nodes: [NodeID])
-    /// Counts the deduplication keys of delivered messages in each of this node's replicas that has any.
+    /// Counts, for each replica on this node, the deduplication keys that it remembers for delivered messages.
     func countKeys(_ done: @escaping ([Int]) -> Void)
     /// Makes each queue that this node leads, and that has a replica on `node`, keep at most `ceiling` of those keys.
     func forgetKeys(above ceiling: Int, for node: NodeID, logger: Logger)
     /// The current monotonic time. `GatewayLoop.now` is the time of the last tick.
     var instant: Instant { get }
-    /// This machine's wall clock, read now.
     var wallTime: WallTime { get }
     /// Returns at least 12 letters and digits from the system's cryptographic random number generator.
     func newSecret() -> String
-    /// Runs `action` on the gateway's event loop after `delay`.
     func schedule(after delay: Interval, _ action: @escaping () -> Void)
 }

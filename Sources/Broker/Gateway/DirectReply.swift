@@ -21,10 +21,8 @@ package struct ReplyAddress: Hashable, Sendable {
         self.channel = channel
     }
 
-    /// The event loop that has the channel.
     var gateway: GatewayID { GatewayID(of: channel, on: node) }
 
-    /// The name for `reply-to`.
     package func name(secret: String) -> String {
         ReplyAddress.prefix + "\(node.rawValue)." + String(channel, radix: 16) + "." + secret
     }
@@ -55,7 +53,6 @@ package enum DirectReplyMessage: Sendable {
     case deliver(channel: UInt64, message: Bytes)
     /// Asks whether the requester still exists.
     case find(request: UInt64, channel: UInt64, name: String)
-    /// The response to `find`.
     case found(request: UInt64, Bool)
 
     func encode(into writer: inout ByteWriter) {
@@ -101,7 +98,6 @@ package final class DirectReplies {
     }
 
     private unowned let gateway: GatewayLoop
-    /// By request number.
     private var queries: [UInt64: Query] = [:]
 
     init(_ gateway: GatewayLoop) { self.gateway = gateway }

@@ -9,12 +9,12 @@ package enum GatewayEvent: Sendable {
     case tick(Instant)
     /// The node is nil if no leader is known.
     case leaderChanged(GroupID, NodeID?, Term)
-    /// For the queue client of one event loop, or of all when `loop` is nil.
+    /// For the queue client on one event loop, or on all loops if `loop` is nil.
     case leaderMessage(LeaderMessage, group: GroupID, from: NodeID, loop: UInt16?)
     /// The topology changes, for event loops that keep a copy. `topologyApplied` follows.
     case topologyStepped([TopologyStep])
     case topologyApplied([TopologyApplied])
-    /// The change that this node proposed under this counter found no leader in time.
+    /// The proposal with this counter found no metadata leader in time.
     case topologyExpired(UInt64)
     /// The result of a request to `MetadataQueries`. `isConfirmed` is false if it was not confirmed in time.
     case metadataAnswer(requestID: UInt64, isConfirmed: Bool)
@@ -24,12 +24,12 @@ package enum GatewayEvent: Sendable {
     case gatewayMessage(Bytes, from: NodeID, loop: UInt16)
     /// A queue led by this node has dead letters and no dead-letter publisher.
     case deadLettersWait(GroupID)
-    /// A queue led by this node has messages whose move has not ended.
+    /// A queue led by this node has messages whose move to another queue is overdue.
     case moveOverdue(OverdueMove, source: GroupID)
     case nodeUp(NodeID)
     case nodeDown(NodeID)
-    /// The peer link to a node was lost, with the data in flight. This event precedes all messages of the next peer
-    /// link, but messages that the lost one delivered in the same tick follow it.
+    /// The peer link to a node was lost, with its data in flight. This event precedes all messages of the next peer
+    /// link. Messages that the lost link delivered in the same tick follow this event.
     case peerLinkReset(NodeID)
     /// The peer link to a node is no longer congested.
     case peerLinkDrained(NodeID)

@@ -5,7 +5,7 @@ import Topology
 /// Work that waits for the end of the tick, or for a peer link to drain.
 struct Flushing {
     fileprivate static let sliceLimit = 16 << 20
-    /// Output of this size takes several times as long to write as a confirm.
+    /// Output of at least this size is flushed last, because writing it takes several times as long as a confirm.
     fileprivate static let bulkSize = 32 << 10
 
     fileprivate var dirtyConnections: [GatewayConnection] = []

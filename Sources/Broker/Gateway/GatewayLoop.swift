@@ -41,7 +41,6 @@ package final class GatewayLoop {
     var usage: UsageCount { connectionCount.usage }
     var connections: [UInt64: GatewayConnection] = [:]
     var schedule: ConnectionSchedule
-    /// The open channels, by serial number.
     var channels: [UInt64: GatewayChannel] = [:]
     package private(set) lazy var queues = QueueHandles(self)
     package private(set) lazy var declarer = QueueDeclarer(self)
@@ -173,8 +172,8 @@ package final class GatewayLoop {
 
     // MARK: Connections
 
-    /// How many connections are accepted beyond the limit, so that they can be refused at `connection.open`.
-    private static let connectionSpare = 100
+    /// How many connections are accepted beyond the limit, so that they can be told why they are refused.
+    private static let extraConnections = 100
 
     package var hasReachedConnectionLimit: Bool { connectionCount.isAbove(configuration.connectionLimit - 1) }
 
@@ -196,8 +195,7 @@ package final class GatewayLoop {
         if isShuttingDown { return nil }
         let isRemote = transport != nil && transport?.principal == nil
         if isRemote && lease.status.isInMinority && configuration.closesConnectionsInMinority { return nil }
-        // A few clients beyond the limit are accepted, so that they can be told why they are refused.
-        guard connectionCount.admit(limit: configuration.connectionLimit + GatewayLoop.connectionSpare) else {
+        guard connectionCount.admit(limit: configuration.connectionLimit + GatewayLoop.extraConnections) else {
             logger.warning(
                 "connection refused: connection limit reached", metadata: ["connection": "\(endpoints.name)"])
             return nil
@@ -244,7 +242,6 @@ package final class GatewayLoop {
 
     func nextClientGeneration() -> UInt32 { identifiers.nextClientGeneration() }
 
-    /// Returns a number from the event loop's seeded pseudorandom generator.
     package func randomNumber() -> UInt64 { identifiers.randomNumber() }
 
     /// Generates a name in RabbitMQ's format: the prefix and 22 random base64url characters.

@@ -15,7 +15,7 @@ package enum GatewayMessage: Sendable {
     case rpc(NodeRPC)
     /// Tells a queue's leader that a message is traced. It is sent after the commands that contain the message.
     case trace(String, in: GroupID)
-    /// The deduplication keys that the sender can keep for each of its replicas. Requires the feature `key_ceilings`.
+    /// The number of deduplication keys that the sender can keep per replica. Requires the feature `key_ceilings`.
     case keyCeiling(Int)
 }
 

@@ -13,7 +13,6 @@ package final class GatewayMessaging {
     private static let outboxLimit = 1 << 20
 
     private unowned let gateway: GatewayLoop
-    /// The messages to send at the next flush, by destination.
     private var outboxes: [GatewayID: Outbox] = [:]
     package let requests: NodeRequests
     /// When each unreachable node was first reported down.

@@ -22,7 +22,7 @@ struct IdentifierSource {
     mutating func randomNumber() -> UInt64 { random.next() }
 
     mutating func randomName() -> String {
-        let letters = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_")
-        return String((0..<22).map { _ in letters[Int(random.next(below: 64))] })
+        let alphabet = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_")
+        return String((0..<22).map { _ in alphabet[Int(random.next(below: 64))] })
     }
 }

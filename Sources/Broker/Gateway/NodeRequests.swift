@@ -6,7 +6,6 @@ package enum NodeRPC: Sendable {
     case request(UInt64, Bytes)
     case answer(UInt64, Bytes)
 
-    /// The maximum size of a response, in bytes.
     static let limit = 64 << 20
 }
 
@@ -41,7 +40,7 @@ package final class NodeRequests {
     func receive(_ rpc: NodeRPC, from sender: NodeID) {
         switch rpc {
         case .request(let number, let text):
-            // An answer that cannot be decoded spares the sender its timeout while this node is starting.
+            // While this node is starting, an empty answer fails the request without making the sender wait.
             let handler = handler ?? { _, answer in answer(Bytes()) }
             handler(text) { [weak gateway] answer in
                 guard answer.count <= NodeRPC.limit else { return }

@@ -8,9 +8,7 @@ package enum Refusal: Error, Hashable, Sendable {
     case notFound(String)
     /// The resource is exclusive to another connection or to a single consumer.
     case locked(String)
-    /// The request itself is invalid.
     case invalid(String)
-    /// The request conflicts with the existing state.
     case conflict(String)
     /// A queue deletion failed its if-empty or if-unused condition.
     case needed(TopologyResource, objection: String)
@@ -29,7 +27,7 @@ package enum Refusal: Error, Hashable, Sendable {
 
     package static func missing(_ resource: TopologyResource) -> Refusal { .notFound("no \(resource)") }
 
-    /// A login backend has failed to decide on an access. The cause is only for the log.
+    /// A login backend could not decide on an access. The cause is logged, and not sent to the client.
     static func unchecked(_ access: String) -> Refusal {
         .unavailable("the login backend is unavailable, so \(access) cannot be checked")
     }

@@ -3,8 +3,8 @@
     import QueueClient
     import QuorumQueue
 
-    /// A delivery fault that `test.sabotage` makes a real node commit once, to prove that the failover probe and the
-    /// storm detect it. The packaged server is compiled without this file's contents.
+    /// A delivery fault that `test.sabotage` injects once into a real node, to prove that the failover probe and the
+    /// storm test detect it. The packaged server is compiled without this file's contents.
     package enum SabotageKind: String, Sendable, CaseIterable {
         /// A message is settled without being delivered.
         case drop
@@ -14,9 +14,9 @@
         case swap
     }
 
-    /// Commits the configured fault once, a few hundred deliveries after the node has started.
+    /// Injects the configured fault once, a few hundred deliveries after the node has started.
     final class Sabotage {
-        private static let faultyDelivery = 300
+        private static let sabotagedDelivery = 300
 
         private let kind: SabotageKind
         private var seen = 0
@@ -37,7 +37,7 @@
                 deliver()
                 return source.deliver(firstNumber: held.number, DeliveryRecord(), MessageBodies(held.body))
             }
-            guard seen == Sabotage.faultyDelivery else { return deliver() }
+            guard seen == Sabotage.sabotagedDelivery else { return deliver() }
             switch kind {
             case .drop: session.settle(consumer, number...number)
             case .duplicate: for _ in 0..<2 { deliver() }

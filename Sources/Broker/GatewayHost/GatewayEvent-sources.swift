@@ -16,7 +16,7 @@ extension GatewayEvent {
 }
 
 extension ShardOutput {
-    /// Passes what a tick of the shard and its queues has produced to the event loops.
+    /// Converts the output of one tick of the shard and its queues to gateway events.
     package func forEachEvent(with queues: QueueOutput, _ emit: (GatewayEvent) -> Void) {
         for (group, leader, term) in leaderChanges { emit(.leaderChanged(group, leader, term)) }
         if !topologySteps.isEmpty { emit(.topologyStepped(topologySteps)) }

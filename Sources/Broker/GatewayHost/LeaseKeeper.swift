@@ -5,8 +5,8 @@ import Primitives
 import Replication
 import Topology
 
-/// Runs a node's ``Gateway/MetadataLease`` on its shard, decides whether the node is in a minority, and tells the
-/// event loops.
+/// Runs a node's ``Gateway/MetadataLease`` on its shard, decides whether the node is in a minority, and tells the event
+/// loops. `MetadataLease` defines the terms barrier and fenced.
 final class LeaseKeeper {
     /// How long a node has to be without a majority before its clients are told. Elections end much sooner.
     private static let minorityDelay = Interval.seconds(3)
@@ -31,7 +31,7 @@ final class LeaseKeeper {
     private var hasNewRoute = false
     /// The routes that are not fenced yet, with their barriers.
     private var newRoutes: [NewRoute: LogIndex] = [:]
-    /// The index of the last snapshot, or of the start. Any route may be that new.
+    /// The metadata index of the last snapshot, or of this node's start. Any route may have been added at it.
     private var snapshotIndex: LogIndex
     /// Sorted by barrier.
     private var routeWaiters: [RouteWaiter] = []
@@ -67,7 +67,7 @@ final class LeaseKeeper {
             if status.expiry <= now { nextRenewal = now }
             let expired = routeWaiters.filter { $0.deadline <= now }
             routeWaiters.removeAll { $0.deadline <= now }
-            for waiter in expired { waiter.answer(routesHold(through: waiter.barrier)) }
+            for waiter in expired { waiter.answer(areRoutesFenced(through: waiter.barrier)) }
         case .nodeUp: nextRenewal = .zero
         case .nodeDown: urgentUntil = node.instant + MetadataLease.longestDuration
         case .topologyApplied(let applied):
@@ -96,7 +96,7 @@ final class LeaseKeeper {
         }
     }
 
-    /// Tells the other nodes not to wait for this one any more. Call it once the node has stopped serving for good.
+    /// Tells the other nodes to stop waiting for this node. Call it once the node has permanently stopped serving.
     func release() {
         isStopping = true
         lease.release()
@@ -104,24 +104,24 @@ final class LeaseKeeper {
         advance()
     }
 
-    /// The barrier that has to hold before a command that asks for this route is answered.
+    /// The barrier that must be fenced before a command that requests this route is answered.
     func barrier(of route: NewRoute) -> LogIndex { max(newRoutes[route] ?? .zero, snapshotIndex) }
 
     /// Answers true when every node that has a lease knows the routes up to `barrier`, or false after a timeout.
     func whenRoutesHold(through barrier: LogIndex, _ answer: @escaping (Bool) -> Void) {
-        guard !routesHold(through: barrier) else { return answer(true) }
+        guard !areRoutesFenced(through: barrier) else { return answer(true) }
         routeWaiters.insert(
             RouteWaiter(barrier: barrier, deadline: node.instant + LoopLease.fenceTimeout, answer: answer),
             at: routeWaiters.partitioningIndex { $0.barrier > barrier })
     }
 
-    private func routesHold(through barrier: LogIndex) -> Bool {
+    private func areRoutesFenced(through barrier: LogIndex) -> Bool {
         !shard.topology.isEnabled(.fencedDeletions) || barrier <= status.fencedThrough
             || shard.metadataQueries.isAppliedByRunningPeers(barrier)
     }
 
     private func answerRouteWaiters() {
-        let due = Array(routeWaiters.prefix { routesHold(through: $0.barrier) })
+        let due = Array(routeWaiters.prefix { areRoutesFenced(through: $0.barrier) })
         routeWaiters.removeFirst(due.count)
         for waiter in due { waiter.answer(true) }
     }
@@ -136,7 +136,7 @@ final class LeaseKeeper {
         let now = node.instant
         if shard.topologyApplied != lease.applied { followMetadata(now: now) }
         hasWork = false
-        lease.setChangePending(mayOutgrowGrantors && shard.hasUnappliedVoterChange)
+        lease.setChangePending(mayLoseQuorumOverlap && shard.hasUnappliedVoterChange)
         for (peer, grant) in lease.advance(now: now, isServing: { shard.states[$0] == .serving }) {
             send(grant, to: peer)
         }
@@ -170,12 +170,12 @@ final class LeaseKeeper {
         }
     }
 
-    /// Whether there are enough nodes for a majority of later voters to bypass a majority of the present ones.
-    private var mayOutgrowGrantors: Bool { shard.peerNodes.count > 2 }
+    /// Whether there are enough nodes for a majority of future voters not to overlap a majority of the current ones.
+    private var mayLoseQuorumOverlap: Bool { shard.peerNodes.count > 2 }
 
     private func followMetadata(now: Instant) {
         lease.addHolders(shard.peerNodes)
-        if mayOutgrowGrantors && !lease.grantors.isEmpty && lease.grantors != shard.metadataVoters {
+        if mayLoseQuorumOverlap && !lease.grantors.isEmpty && lease.grantors != shard.metadataVoters {
             lease.inheritGrants(now: now)
             nextRenewal = now
         }
@@ -183,7 +183,7 @@ final class LeaseKeeper {
         lease.apply(
             through: index, hasBarrier: hasDeletion || hasNewRoute, grantors: shard.metadataVoters,
             isCurrent: shard.isMetadataCurrent, now: now)
-        // A new route waits for the fence only if some node does not report it.
+        // A new route waits for the fence only if some node does not report applying it.
         if hasDeletion || hasNewRoute && !shard.balancer.isFullyConnected {
             urgentUntil = now + MetadataLease.longestDuration
         }
@@ -205,7 +205,7 @@ final class LeaseKeeper {
 
     private func renewIfDue(now: Instant) {
         let hasProgressed = lease.appliedByAllLoops != reportedApplied || lease.cleared != reportedCleared
-        // A node that is starting needs no lease, and with one it would delay barriers for as long as it replays.
+        // A starting node needs no lease. Holding one would delay barriers for as long as it replays its log.
         guard shard.isMetadataCurrent, now >= nextRenewal || hasProgressed && now < urgentUntil else { return }
         nextRenewal = now + lease.usualDuration / 8
         reportedApplied = lease.appliedByAllLoops

@@ -14,7 +14,7 @@ package final class MetadataRequests {
     private let shard: Shard
     private let leases: LeaseKeeper
     private unowned let node: any BrokerNode
-    /// Calls its argument when all event loops have what the shard has applied.
+    /// Calls its argument when all event loops have applied what the shard has applied.
     private let whenAllApplied: (@escaping () -> Void) -> Void
     /// The pending proposals, by request counter.
     private var proposals: [UInt64: Proposal] = [:]
@@ -44,7 +44,7 @@ package final class MetadataRequests {
         guard shard.topology.isEnabled(.metadataQueries), shard.topology.outcome(ofRepeating: command) != nil else {
             return append(proposal)
         }
-        // A repeated declaration needs no entry, but this replica may lack a deletion that another node has answered.
+        // A repeated declaration needs no log entry, but this replica may lack a deletion that was acknowledged.
         let conclude = { [self] (isCurrent: Bool) in
             guard isCurrent, let outcome = shard.topology.outcome(ofRepeating: command) else { return append(proposal) }
             answer([(proposal, outcome)])
@@ -96,7 +96,7 @@ package final class MetadataRequests {
         if planted(.reportsForMainLoop) { report() } else { whenAllApplied(report) }
     }
 
-    /// A repeated declaration waits like the first one, which may not have been answered yet.
+    /// A repeated declaration waits for the fence too, because the original may not have been answered yet.
     private func answer(_ concluded: [(Proposal, TopologyOutcome)]) {
         var answers: [() -> Void] = []
         for (proposal, outcome) in concluded {

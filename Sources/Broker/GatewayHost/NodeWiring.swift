@@ -5,7 +5,7 @@ package import Topology
 
 /// Passes the events of a node's shard to the gateways and to the node's other metadata clients, in the right order.
 ///
-/// It is confined to the main event loop. ``WiredNode`` has the calls in the other direction.
+/// It is confined to the main event loop. ``WiredNode`` implements the calls from the gateways to the shard.
 package final class NodeWiring {
     package let brokers: GatewayLoops
     package let announcer: NodeAnnouncer
@@ -38,7 +38,7 @@ package final class NodeWiring {
         requests.handle(event)
     }
 
-    /// Stops the gateways for good, and gives up the node's lease. The clients must have been disconnected.
+    /// Stops the gateways permanently, and releases the node's lease. The clients must have been disconnected.
     package func stop() {
         brokers.stop()
         leases.release()

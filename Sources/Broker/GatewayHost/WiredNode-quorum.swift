@@ -11,14 +11,14 @@ package enum QueueAvailability: String {
     case minority
 }
 
-// What the status of a queue says about its replicas.
+// Derives a queue's availability from the state of its replicas.
 extension WiredNode {
     package func state(of queue: QueueRecord) -> QueueAvailability {
         guard queue.isTransient || hasQuorum(queue) else { return .minority }
         return knownLeader(of: queue) == nil ? .down : .running
     }
 
-    /// Nil without a quorum, because an idle leader may not have noticed that. It is never a guess.
+    /// The confirmed leader, never a guess. Nil without a quorum, because an idle leader may not have noticed its loss.
     package func knownLeader(of queue: QueueRecord) -> NodeID? {
         let known = leader(of: queue.group)
         // An idle replica may not have been told yet that its leader has failed.
@@ -36,7 +36,7 @@ extension WiredNode {
             && queue.membership?.replicas.contains { $0.node == node && $0.isJoining } != true
     }
 
-    /// Whether most of the replicas that vote are online. A leader proves that new ones have begun to vote.
+    /// Whether a majority of the voters is online. During a membership change, an online leader is sufficient proof.
     package func hasQuorum(_ queue: QueueRecord) -> Bool {
         topology.hasMajority(of: queue.holders) { isOnline($0, for: queue) }
             || queue.membership?.isSettled == false && hasOnlineLeader(queue.group)

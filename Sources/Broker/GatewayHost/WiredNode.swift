@@ -10,7 +10,6 @@ package import Topology
 /// A ``Gateway/BrokerNode`` that runs on a real shard. A conforming type adds only the clocks, the timers, the
 /// entropy and the calls of its driver, so the server and the simulator share everything else.
 package protocol WiredNode: BrokerNode {
-    /// The node's main shard.
     var shard: Shard { get }
     /// `shard.queues`, stored because the lookup is too slow for the message path.
     var queues: QueueService { get }
@@ -65,8 +64,9 @@ extension WiredNode {
         }
     }
 
-    /// A node can count as up although its queues are gone: it has restarted and its start is not committed yet, or
-    /// its last heartbeats outlive its connections. A client that declares such a queue again must get a new one.
+    /// Waits until the owner of a node-local queue is known to be the same process. A node can count as up although its
+    /// queues are gone: its restart is not committed yet, or its last heartbeats outlive its connections. A client that
+    /// redeclares such a queue must get a new one.
     private func whenOwnerIsKnown(
         ofQueueFoundBy outcome: TopologyOutcome, until deadline: Instant, _ answer: @escaping () -> Void
     ) {

@@ -1,8 +1,6 @@
 /// The settings that the AMQP 1.0 adapter reads. Frame sizes and idle timeouts follow `frame_max` and `heartbeat`.
 package struct AMQP10Options: Sendable {
-    /// The maximum number of sessions per connection; at least 1.
     package var sessionsPerConnection: UInt16 = 64
-    /// The maximum number of AMQP 1.0 links per session; at least 1.
     package var linksPerSession: UInt32 = 256
     /// The user of a client that logs in with the mechanism ANONYMOUS or without SASL; nil refuses such clients.
     package var anonymousUser: String? = "guest"

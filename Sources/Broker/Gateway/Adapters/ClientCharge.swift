@@ -1,6 +1,6 @@
 import Primitives
 
-/// What one connection has charged to the ``ClientBudget``, and whether its client reads.
+/// The bytes that one connection counts towards the ``ClientBudget``, and whether its client is reading.
 struct ClientCharge {
     /// Fewer bytes than this do not justify querying the socket. Nor do they count as progress: they may be heartbeats.
     private static let step = 16 << 10
@@ -10,20 +10,20 @@ struct ClientCharge {
     private(set) var bytes = 0
     private(set) var hasUnread = false
     /// The sum of the changes since the last update.
-    private var drift = 0
+    private var pendingChange = 0
     /// How much of the output the socket had accepted at the last progress, and when that was.
     private var accepted = 0
     private var lastProgress = Instant.zero
 
     @inline(__always)
     mutating func isOutdated(after change: Int) -> Bool {
-        drift &+= change
-        return drift.magnitude >= ClientCharge.step
+        pendingChange &+= change
+        return pendingChange.magnitude >= ClientCharge.step
     }
 
     /// - Parameters:
-    ///   - own: the bytes that are held for this connection alone.
-    ///   - unread: the bytes of its output that wait, including shared ones.
+    ///   - own: the bytes that are buffered for this connection alone.
+    ///   - unread: the bytes of unsent output, including bodies shared with other connections.
     mutating func update(own: Int, unread: Int, accepted total: Int, now: Instant) {
         if !hasUnread || total - accepted >= ClientCharge.step {
             accepted = total
@@ -32,7 +32,7 @@ struct ClientCharge {
         hasUnread = unread >= ClientCharge.step
         // The budget recounts only connections with a nonzero charge.
         bytes = own == 0 && hasUnread ? 1 : own
-        drift = 0
+        pendingChange = 0
     }
 
     func isStalled(now: Instant) -> Bool { hasUnread && now - lastProgress > ClientCharge.timeout }

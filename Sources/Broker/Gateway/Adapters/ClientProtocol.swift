@@ -1,4 +1,3 @@
-/// A protocol through which clients publish and consume.
 package enum ClientProtocol: String, CaseIterable, Sendable {
     case amqp091
     case amqp10

@@ -16,7 +16,7 @@ package struct ConnectionDeadlines: Sendable {
 }
 
 extension GatewayConnection {
-    /// Makes sure that the connection gets the next tick.
+    /// Schedules the connection for the next tick.
     @inline(__always)
     func wake() {
         if deadlines.tickSlot > gateway.schedule.nextSlot { gateway.reschedule(self, at: .zero) }

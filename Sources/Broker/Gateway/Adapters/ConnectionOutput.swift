@@ -4,21 +4,21 @@ package import Primitives
 ///
 /// An adapter appends frames to `bytes`. They go to the socket at the end of the tick, or earlier if they are large.
 package final class ConnectionOutput {
-    /// Output of this size is written without waiting for the end of the tick, while it is still in the cache.
+    /// Output of this size is written before the end of the tick, while it is still in the CPU cache.
     static let spillSize = 128 << 10
-    /// A part of a body of this size is worth a system call of its own, which saves a copy.
-    private static let directSize = 32 << 10
+    /// Body fragments of this size are written directly, because the saved copy outweighs the extra system call.
+    private static let directWriteSize = 32 << 10
     /// The largest buffer that is kept from one flush to the next.
-    private static let keptSize = 512 << 10
+    private static let maxRetainedSize = 512 << 10
     /// The time without output after which the buffer is released.
     private static let idleTime = Interval.seconds(2)
 
     /// Frames that have not been handed to the transport yet.
     package var bytes = ByteWriter()
-    /// The connection is closed at the next flush, and its input is ignored.
+    /// Whether the connection closes at the next flush. Its input is then ignored.
     package private(set) var isFinished = false
     package internal(set) var hasLostSocket = false
-    /// The client has so much unread output that its deliveries must wait in their queues.
+    /// Whether the client has so much unread output that further deliveries must wait in their queues.
     private(set) var isBackedUp = false
     package private(set) var sentBytes: UInt64 = 0
     private(set) var lastSent: Instant
@@ -28,7 +28,7 @@ package final class ConnectionOutput {
     package var waitingForCredit = 0 { didSet { noteGrowth(waitingForCredit - oldValue) } }
     /// The waiting messages that the node may drop when it is short of memory.
     package var backlog: (any VolatileBacklog)?
-    /// The bytes of messages that the client's flow control has stopped halfway. They are charged as shared bodies.
+    /// The bytes of partly sent messages that the client's flow control has stopped. They are charged as shared bodies.
     package var interruptedBytes = 0 { didSet { noteGrowth(interruptedBytes - oldValue) } }
     /// Subscriptions that are throttled until the client reads again.
     var throttled: [Subscription] = []
@@ -39,7 +39,7 @@ package final class ConnectionOutput {
     private let gateway: GatewayLoop
     private var holdsMemory = false
     private var waitsForClientToClose = false
-    /// The connection is to be flushed when the socket accepts output again.
+    /// Whether to flush the connection when the socket becomes writable again.
     private var awaitsWritability = false
     private var partEnds: [Int] = []
     private var replies = UnreadReplies()
@@ -79,7 +79,7 @@ package final class ConnectionOutput {
     /// that `endPart` ends.
     package func write(_ body: inout OutgoingBody, _ range: Range<Int>) {
         let mustShare = body.bytes.count >= OutgoingBody.minSize && !range.isEmpty && !socket.isWritable
-        guard range.count >= ConnectionOutput.directSize || mustShare, partEnds.isEmpty, !hasLostSocket else {
+        guard range.count >= ConnectionOutput.directWriteSize || mustShare, partEnds.isEmpty, !hasLostSocket else {
             bytes.write(UnsafeRawBufferPointer(rebasing: body.bytes[range]))
             if bytes.count >= ConnectionOutput.spillSize { spill() }
             return
@@ -89,7 +89,7 @@ package final class ConnectionOutput {
         if !socket.isEmpty { connection.markDirty() }
     }
 
-    /// Appends data that other connections may get too.
+    /// Appends data that may be shared with other connections.
     package func write(_ data: Bytes, _ range: Range<Int>) {
         data.withUnsafeBytes {
             var body = OutgoingBody($0, owner: data)
@@ -119,7 +119,7 @@ package final class ConnectionOutput {
         connection.markDirty()
     }
 
-    /// The output that the socket has not accepted, if the socket is not keeping up.
+    /// The number of unsent bytes; 0 while the socket is writable.
     package var waitingBytes: Int { socket.isWritable ? 0 : socket.waitingBytes + bytes.count }
 
     func spill() {
@@ -131,7 +131,7 @@ package final class ConnectionOutput {
 
     private func noteWritten(_ count: Int) {
         sentBytes &+= UInt64(count)
-        if bytes.count > ConnectionOutput.keptSize { bytes = ByteWriter() } else { bytes.removeAll() }
+        if bytes.count > ConnectionOutput.maxRetainedSize { bytes = ByteWriter() } else { bytes.removeAll() }
         holdsMemory = true
         lastSent = gateway.now
         noteGrowth(count)
@@ -237,7 +237,7 @@ package final class ConnectionOutput {
 
     var hasUnreadOutput: Bool { charge.hasUnread }
 
-    /// Returns whether the client has read nothing for too long while clients like it keep the memory alarm raised.
+    /// Returns whether the client has read nothing for too long during a memory alarm that unread output prolongs.
     func hasOutputExpired(now: Instant) -> Bool {
         charge.isStalled(now: now) && gateway.clientMemory.isShort && gateway.clientBudget.isTight
     }
@@ -279,8 +279,7 @@ package final class ConnectionOutput {
 
     // MARK: Unread replies
 
-    /// The connection is not read, and its adapter must not execute buffered input, until the client has read its
-    /// replies.
+    /// While true, the connection is not read and its adapter must not execute buffered input.
     package var isBehindOnReplies: Bool { replies.isBehind }
 
     var hasUnreadReplies: Bool { replies.bytes >= UnreadReplies.minBytes }
@@ -303,23 +302,22 @@ package final class ConnectionOutput {
         if wasBehind && !replies.isBehind { connection.socketAdapter?.resume() }
     }
 
-    /// While the node's clients together exceed their share of memory, a connection with unread replies is not read
-    /// until its socket keeps up again.
+    /// Updates the node's total of unread replies. While the total exceeds its quota, a connection with unread replies
+    /// is not read until its socket is writable again.
     private func reportReplies(_ count: Int, socketKeepsUp: Bool) {
         precondition(count >= 0)
         if count != replies.reported { gateway.clientMemory.addReplyBytes(count - replies.reported) }
         replies.reported = count
-        let isOverShare = gateway.clientMemory.replyBytes > gateway.configuration.resourceLimits.unreadReplies
-        let isBehind = count > 0 && !socketKeepsUp && (replies.isBehind || isOverShare)
+        let isOverQuota = gateway.clientMemory.replyBytes > gateway.configuration.resourceLimits.unreadReplies
+        let isBehind = count > 0 && !socketKeepsUp && (replies.isBehind || isOverQuota)
         guard isBehind != replies.isBehind else { return }
         replies.isBehind = isBehind
         if isBehind { connection.holdReading() } else { connection.releaseReading() }
-        // A commit may be waiting for this.
+        // A commit may be waiting for the client to read its replies.
         gateway.askForFlush()
     }
 }
 
-/// The replies that a client has asked for and may not have read.
 private struct UnreadReplies {
     /// Fewer bytes than this are not counted, so that most flushes need not query the socket.
     static let minBytes = 64 << 10

@@ -4,17 +4,16 @@ import Primitives
 ///
 /// An idle connection without heartbeats is not in the schedule, so a tick's work does not grow with their number.
 struct ConnectionSchedule {
-    /// The value of `ConnectionDeadlines.tickSlot` for a connection that is not scheduled.
     static let never = UInt64.max
     private static let slotLength: UInt64 = 500_000_000
 
     private var connections: [UInt64: Set<UInt64>] = [:]
-    /// The earliest slot that has not been taken.
+    /// The earliest half-second slot that `takeDue` has not processed.
     private(set) var nextSlot: UInt64
 
     init(now: Instant) { nextSlot = now.nanoseconds / ConnectionSchedule.slotLength + 1 }
 
-    /// Schedules a tick in the slot that contains `deadline`, or in the next slot if that one has been taken.
+    /// Schedules a tick in the slot that contains `deadline`, or in `nextSlot` if that slot has passed.
     mutating func schedule(_ connection: GatewayConnection, at deadline: Instant?) {
         let slot = deadline.map { max(nextSlot, $0.nanoseconds / ConnectionSchedule.slotLength) }
         let former = connection.deadlines.tickSlot

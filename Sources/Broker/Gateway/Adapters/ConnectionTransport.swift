@@ -1,6 +1,5 @@
 /// The socket of a client connection. The server implements it with NIO; the simulator and the tests have their own.
 package protocol ConnectionTransport: AnyObject {
-    /// Copies bytes to the socket.
     func write(_ bytes: UnsafeRawBufferPointer)
     /// As `write`, with one WebSocket message for each part.
     ///
@@ -58,7 +57,6 @@ package struct ConnectionEndpoints: Sendable {
     package var peerPort: Int
     package var host: String
     package var port: Int
-    /// Whether the client is on this machine.
     package var isLoopback: Bool
     package var isEncrypted: Bool
     package var isWebSocket = false

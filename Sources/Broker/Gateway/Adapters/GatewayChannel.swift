@@ -3,7 +3,6 @@ package import Primitives
 package import QuorumQueue
 import Topology
 
-/// What a client decides about messages that were delivered to it.
 package enum Settlement: Sendable {
     case settle
     case requeue(ReturnReason)
@@ -13,7 +12,6 @@ package enum Settlement: Sendable {
     case nack
     case discard
 
-    /// Whether the message leaves its queue.
     package var removesMessage: Bool {
         switch self {
         case .settle, .discard: true
@@ -22,8 +20,8 @@ package enum Settlement: Sendable {
     }
 }
 
-/// An ordered stream of work within a connection. It has one session with each queue that it uses, so what it
-/// publishes, takes and acknowledges there happens in order.
+/// An ordered stream of work within a connection. It has one session with each queue that it uses, so its publishes,
+/// gets and acknowledgements reach each queue in order.
 ///
 /// The adapter, the channel and its sessions hold strong references to each other, because weak and unowned ones are
 /// too slow for the message path. `end` breaks the cycles.
@@ -49,12 +47,12 @@ package final class GatewayChannel {
     var streamSessions: [GroupID: StreamSession] = [:]
     /// The messages that `Operations.take` has taken, oldest first.
     private var held: [(queue: QueueRecord, session: QueueSession, number: UInt64)] = []
-    /// The names under which the channel takes direct replies. AMQP 0-9-1 has at most one.
+    /// The channel's direct reply-to addresses. AMQP 0-9-1 has at most one.
     package var replyNames: [String] = []
     var traced = TracedMessages()
-    /// The traffic that neither the publisher nor a subscription counts any more.
+    /// The traffic that is not counted by the publisher or by a current subscription.
     package var earlierTraffic = MessageTraffic()
-    /// Set by the first `end`. The channel has ended too, unless it stays for its commit.
+    /// Set by the first call of `end`. `hasEnded` is set later if a commit is still in progress.
     private(set) var hasLostClient = false
     private(set) var hasEnded = false
     /// Counts the queues in which the channel's end has yet to take effect. The reply to a close waits for them.
@@ -86,8 +84,8 @@ package final class GatewayChannel {
         QueueSession.whenCommitted(sessions.values.sorted { $0.id < $1.id }, done)
     }
 
-    /// Returns the reason to give up on an operation that began at `since`, if it has taken too long. Back-pressure on
-    /// a publish has no time limit, and a commit fails only when it makes no progress.
+    /// Returns a refusal if an operation that began at `since` has timed out. Back-pressure on a publish has no time
+    /// limit, and a commit times out only when it makes no progress.
     package func stall(since: Instant, now: Instant) -> Refusal? {
         if publisher.isWaiting && transaction == nil { return nil }
         guard now - max(since, publisher.lastProgress) > gateway.configuration.operationTimeout else { return nil }
@@ -126,8 +124,8 @@ package final class GatewayChannel {
 
     // MARK: Ending
 
-    /// Requeues the channel's unacknowledged deliveries and releases the adapter. It may be called more than once.
-    /// A commit that has begun goes on, and keeps the deliveries that it settles.
+    /// Requeues the channel's unacknowledged deliveries and releases the adapter. It may be called more than once. A
+    /// commit in progress continues, and keeps the deliveries that it settles.
     ///
     /// - Parameter isOrderly: the client or an operator closed the channel, as opposed to an error or a lost socket.
     package func end(isOrderly: Bool = false) {

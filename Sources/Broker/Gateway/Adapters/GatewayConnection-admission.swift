@@ -1,7 +1,7 @@
 import Logging
 import Topology
 
-// The steps from an accepted socket to a user with channels in a virtual host.
+// Login, opening a virtual host, and opening channels.
 extension GatewayConnection {
     /// The credentials in the HTTP request that opened the connection's WebSocket.
     package var httpCredentials: Credentials? { httpAuthorization.flatMap { Credentials(httpAuthorization: $0) } }

@@ -1,12 +1,12 @@
 import AMQP
 
-// What a client is told while its node is in a minority. Unlike during an alarm, the connection is still read, so that
-// the client can close it.
+// Notifies clients that their node is in a minority. Unlike during an alarm, the connection is still read, so that the
+// client can close it.
 extension GatewayConnection {
     static let minorityReason = "this node cannot reach a majority of the cluster"
 
-    /// Whether the client could use another node. HTTP requests have timeouts, and a shovel's local end has no choice.
-    /// MQTT clients are always disconnected, by their router.
+    /// Whether the client could use another node. HTTP requests have timeouts, and a shovel's local end cannot move.
+    /// MQTT clients are always disconnected, by the MQTT router.
     private var canUseOtherNode: Bool { !isOperatorRequest && clientProtocol != .mqtt && !isAuthenticatedByTransport }
 
     /// Whether the client has to be told that its node cannot serve it.

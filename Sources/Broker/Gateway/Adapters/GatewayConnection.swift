@@ -8,7 +8,6 @@ import Topology
 /// The connection and its adapter hold each other until `disconnected`.
 package final class GatewayConnection {
     enum Phase {
-        /// The client has not opened a virtual host yet.
         case handshake
         case open
         /// The connection has left its virtual host, but the socket may still be open.
@@ -20,7 +19,7 @@ package final class GatewayConnection {
         case none
         /// A publish waits for the end of the alarm.
         case waiting
-        /// The connection is not read either.
+        /// A publish is blocked, and the connection is no longer read.
         case unread
     }
 
@@ -44,7 +43,6 @@ package final class GatewayConnection {
     var phase = Phase.handshake
     /// How the user logs in, such as `PLAIN`.
     package var mechanism = ""
-    /// The properties that the client sent about itself.
     package var clientProperties = FieldTable()
     package var clientID: ClientIdentifier?
     /// The `Authorization` header of the request that opened a WebSocket.
@@ -54,24 +52,23 @@ package final class GatewayConnection {
     package var deadlines: ConnectionDeadlines
     /// Whether the connection's end must be recorded in the metadata, to delete its exclusive queues.
     package internal(set) var ownsExclusiveQueues = false
-    /// The ends of channels and the deletions of exclusive queues that have yet to take effect.
+    /// Counts the channel closes and exclusive queue deletions that have not taken effect yet.
     let closing = Countdown()
-    /// The open channels, by serial number.
     var channels: [UInt64: GatewayChannel] = [:]
     private(set) var receivedBytes: UInt64 = 0
 
     /// Whether the next flush includes this connection.
     package internal(set) var isDirty = false
-    /// The number of reasons not to read from the socket.
+    /// The number of `holdReading` calls that have not been released.
     private(set) var readingHolds = 0
     private var alarmState = AlarmState.none
-    /// The queue with a replica on an alarmed node to which the client has tried to publish.
+    /// A queue that the client has tried to publish to, and that has a replica on a node with an alarm.
     private(set) var alarmedQueue: GroupID?
     /// Set by an adapter that stops its publishers by withdrawing their credit. During an alarm the connection is then
     /// still read, so that its consumers can go on, until it has published `creditAllowance` more bytes.
     package var limitsPublishersByCredit = false
     private var publishedDuringAlarm = 0
-    /// The connection is not read because a peer link cannot take its direct replies yet.
+    /// Whether reading is paused because the peer link for this connection's direct replies is congested.
     private var waitsForPeerLink = false
     /// The memory that is reserved for the large bodies that its channels are receiving.
     var reservedBytes = 0
@@ -100,9 +97,7 @@ package final class GatewayConnection {
     }
 
     package var user: String { principal.name }
-    /// What the user may do in the open virtual host.
     package var access: Access { Access(self) }
-    /// True from `open` to `close`.
     package var isOpen: Bool { phase == .open }
     /// Whether this is an operator's HTTP request, which may get messages despite a single active consumer.
     var isOperatorRequest: Bool { clientProtocol == .http }
@@ -170,7 +165,7 @@ package final class GatewayConnection {
     /// Counts a message of a client without a channel.
     package func notePublish(bodySize: Int) { gateway.statistics.messageSizes[clientProtocol].note(UInt64(bodySize)) }
 
-    /// Whether the client has tried to publish during the present alarm.
+    /// Whether the client has tried to publish during the current alarm.
     package var isAlarmed: Bool { alarmState != .none }
 
     /// Whether the next publish has to wait for the end of an alarm.
@@ -194,26 +189,26 @@ package final class GatewayConnection {
         if previous == .none && !isInMinority { adapter?.alarmChanged(to: reason) }
     }
 
-    /// Whether an alarm or the lack of a majority keeps publishers from going on.
+    /// Whether an alarm or a lost majority blocks publishers.
     package var isPublishingSuspended: Bool { alarmReason != nil || isInMinority }
 
     /// The reason of the alarm that applies to this connection.
     var alarmReason: String? {
-        applicable(gateway.alarms.reason)
-            ?? alarmedQueue.flatMap { applicable(gateway.queueAlarms.scoped(of: $0).reason) }
+        unlessExempt(gateway.alarms.reason)
+            ?? alarmedQueue.flatMap { unlessExempt(gateway.queueAlarms.scoped(of: $0).reason) }
     }
 
-    /// A link is exempt from memory alarms only while all publishers are blocked, because its intake is then closed.
-    private func applicable(_ reason: String?) -> String? {
+    /// A shovel or federation link ignores only a memory alarm that blocks all publishers, as that stops its input.
+    private func unlessExempt(_ reason: String?) -> String? {
         guard gateway.alarms.reason != nil else { return reason }
         return output.transport.freesMemoryByPublishing && reason == ResourceAlarms.memory.reason ? nil : reason
     }
 
-    /// Whether one of the queues of a message has a replica on an alarmed node. From then on, the alarm applies to all
-    /// publishes of this connection.
+    /// Returns whether one of a message's queues has a replica on a node with an alarm. If so, the alarm applies to all
+    /// later publishes of this connection.
     package func meetsAlarm(at queues: @autoclosure () -> [GroupID]) -> Bool {
         guard !gateway.alarms.active.scoped.isEmpty,
-            let queue = queues().first(where: { applicable(gateway.queueAlarms.scoped(of: $0).reason) != nil })
+            let queue = queues().first(where: { unlessExempt(gateway.queueAlarms.scoped(of: $0).reason) != nil })
         else { return false }
         // The adapter is in the middle of a message, so its credit is withdrawn in a later turn.
         if limitsPublishersByCredit, alarmReason == nil {
@@ -223,7 +218,7 @@ package final class GatewayConnection {
         return true
     }
 
-    /// Follows a change of the alarms, or of the members of `alarmedQueue`.
+    /// Updates the alarm state after the alarms or the replicas of `alarmedQueue` have changed.
     func reviewAlarm() {
         if alarmReason == nil {
             alarmedQueue = nil

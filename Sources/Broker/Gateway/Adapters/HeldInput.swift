@@ -1,13 +1,13 @@
 import Primitives
 import Topology
 
-/// The input of one connection that has been read but cannot be executed yet, and the publishes that it waits behind.
+/// Counts a connection's input that has been read but cannot be executed yet, and holds the publishes that block it.
 ///
 /// A publish waits during an alarm, or for an unresponsive queue. The connection is still read, so that its
 /// acknowledgements, pings and other channels are served, until the buffered input exceeds its limit.
 package final class HeldInput {
     /// The limit while the node is short of memory.
-    private static let narrowLimit = 64 << 10
+    private static let lowMemoryLimit = 64 << 10
 
     /// The connection owns this object, and everything that holds it also holds the connection.
     private unowned(unsafe) let connection: GatewayConnection
@@ -19,14 +19,14 @@ package final class HeldInput {
 
     init(_ connection: GatewayConnection) { self.connection = connection }
 
-    /// Counts bytes that an adapter has buffered. A negative count stands for bytes that it has executed or dropped.
+    /// Counts bytes that an adapter has buffered. The count is negative for bytes that it has executed or dropped.
     package func add(_ count: Int) {
         guard count != 0 else { return }
         bytes += count
         connection.output.noteGrowth(count)
         let gateway = connection.gateway
         let isShort = isWaiting && (gateway.clientMemory.isShort || gateway.clientBudget.isTight)
-        let isFull = bytes > min(gateway.configuration.deferredLimit, isShort ? HeldInput.narrowLimit : .max)
+        let isFull = bytes > min(gateway.configuration.deferredLimit, isShort ? HeldInput.lowMemoryLimit : .max)
         guard isFull != holdsReading else { return }
         holdsReading = isFull
         if isFull { connection.holdReading() } else { connection.releaseReading() }

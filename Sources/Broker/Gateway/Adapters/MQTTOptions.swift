@@ -2,14 +2,14 @@ package import Primitives
 
 /// The `mqtt.*` settings. The defaults are RabbitMQ's where it has the same setting.
 package struct MQTTOptions: Sendable {
-    /// Whether this node accepts MQTT clients, in which case the others are expected to as well.
+    /// Whether this node accepts MQTT clients. If so, the other nodes are assumed to accept them too.
     package var hasListener = false
     /// Whether a client without a user name is logged in as the anonymous user.
     package var allowsAnonymous = true
     /// The user for clients that send no user name; nil if there is none.
     package var anonymousUser: String? = "guest"
     package var anonymousPassword = "guest"
-    /// The virtual host of a client whose user name and port name none.
+    /// The virtual host of a client for which neither the user name nor the port selects one.
     package var defaultVirtualHost = "/"
     /// The exchange through which messages pass to and from other protocols.
     package var exchange = "amq.topic"

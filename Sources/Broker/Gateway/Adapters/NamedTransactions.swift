@@ -3,17 +3,17 @@ package import Primitives
 package import QuorumQueue
 import Topology
 
-/// The open transactions of a confirming channel whose protocol names them and lets several be open at a time.
+/// The open transactions of a channel in confirm mode, for protocols that name transactions and allow several at once.
 ///
-/// Their steps are only recorded. A commit replays them through a ``Transaction``, so it has the same guarantees, and
-/// it is the commit that reports a missing permission or an unknown delivery. A transaction that spans several channels
-/// of a connection has a part with the same name in each.
+/// Their steps are only recorded. A commit replays them through a ``Transaction``, so it has the same guarantees. A
+/// missing permission or an unknown delivery is therefore reported by the commit. A transaction that spans several
+/// channels of a connection has a part with the same name in each.
 package final class NamedTransactions {
     package enum Step {
         case publish(exchange: String, key: String, properties: Bytes, body: Bytes, format: MessageFormat = .amqp091)
         /// See ``SubscriptionTable/settle(delivery:_:)``.
         case settle(tag: UInt64, Settlement)
-        /// Settles those of the deliveries that are still unsettled at the commit, which fails if one was requeued.
+        /// Settles the deliveries that are still unsettled at the commit. The commit fails if one was requeued.
         case settleRange(ClosedRange<UInt64>, Settlement, annotations: [Annotation])
     }
 
@@ -34,7 +34,6 @@ package final class NamedTransactions {
         var receipts: [Bytes] = []
     }
 
-    /// The most transactions that a channel can have open.
     private static let openLimit = 1_024
     /// An estimate of the memory that a step or a transaction needs besides its bytes.
     private static let overhead = 128
@@ -143,7 +142,7 @@ package final class NamedTransactions {
         channel.publisher.mode = .confirming
     }
 
-    /// Most publishes complete immediately. They are replayed by the loop, because recursion would exhaust the stack.
+    /// Most publishes complete immediately. A loop replays them, because recursion would overflow the stack.
     private func replay(_ recording: Recording, _ done: @escaping (Refusal?) -> Void) {
         while let next = recording.steps.popFirst() {
             release(next.size, of: recording)
@@ -152,12 +151,12 @@ package final class NamedTransactions {
             case .settle(let tag, let settlement):
                 // An earlier cumulative step may have covered the delivery.
                 guard !channel.subscriptions.unacked.isHeld(tag) else { continue }
-                if isTooLate(tag...tag, settlement) { return done(Transaction.revokedDelivery) }
-                // It may also be settled outside this transaction, and failing now would lose the message's result.
+                if removesRevoked(tag...tag, settlement) { return done(Transaction.revokedDelivery) }
+                // The delivery may have been settled outside the transaction. Failing would lose the published result.
                 guard !next.hadTarget || channel.subscriptions.hasUnsettled(in: tag...tag) else { continue }
                 do { try channel.subscriptions.settle(delivery: tag, settlement) } catch { return done(error) }
             case .settleRange(let tags, let settlement, let annotations):
-                if isTooLate(tags, settlement) { return done(Transaction.revokedDelivery) }
+                if removesRevoked(tags, settlement) { return done(Transaction.revokedDelivery) }
                 channel.subscriptions.settle(tags: tags, settlement, annotations: annotations)
             case .publish(let exchange, let key, let properties, let body, let format):
                 var isLoopWaiting = true
@@ -180,7 +179,7 @@ package final class NamedTransactions {
         done(nil)
     }
 
-    private func isTooLate(_ tags: ClosedRange<UInt64>, _ settlement: Settlement) -> Bool {
+    private func removesRevoked(_ tags: ClosedRange<UInt64>, _ settlement: Settlement) -> Bool {
         settlement.removesMessage && channel.subscriptions.wasRevoked(tags)
             && !channel.gateway.planted(.commitsRevokedDeliveries)
     }

@@ -1,7 +1,7 @@
 import Primitives
 
-/// A commit that has begun and has no result yet. Its channels outlive their client until then, because messages that
-/// have been sent cannot be taken back, and the acknowledgements have to follow them.
+/// A commit in progress. Its channels outlive their client until it ends, because messages that were sent cannot be
+/// withdrawn, and the transaction's acknowledgements must follow them.
 final class PendingCommit {
     private static let checkInterval = Interval.milliseconds(500)
 
@@ -20,7 +20,7 @@ final class PendingCommit {
 
     private var hasStalled: Bool { channels.contains { $0.stall(since: since, now: gateway.now) != nil } }
 
-    /// Returns whether a channel has to stay although its client is gone.
+    /// Returns whether the channels must stay open for this commit although their client is gone.
     func outlivesClient() -> Bool {
         guard !hasStalled, !gateway.planted(.abandonsCommits),
             channels.contains(where: { $0.transaction?.settlements.isEmpty == false || $0.publisher.holdsMessages })
@@ -38,7 +38,7 @@ final class PendingCommit {
         }
     }
 
-    /// Ends the channels that have stayed only for this commit.
+    /// Ends the commit, and the channels that stayed open only for it.
     func end() {
         let released = channels
         channels = []

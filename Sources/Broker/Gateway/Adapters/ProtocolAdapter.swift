@@ -21,9 +21,7 @@ package protocol AdapterConnection: AnyObject {
 
 /// A deadline of a connection that has passed. The gateway has logged it.
 package enum ConnectionTimeout: Sendable {
-    /// The client did not log in and open a virtual host in time.
     case handshake
-    /// The client missed its heartbeats.
     case heartbeat
     /// The client has not read its replies for a long time, and the node needs their memory.
     case unreadReplies
@@ -87,7 +85,7 @@ extension ProtocolAdapter {
 package protocol AdapterChannel: AnyObject {
     /// The channel cannot continue. The adapter reports the reason and ends it.
     func fail(_ refusal: Refusal)
-    /// ``Publisher/takeConfirms(_:)`` has confirms. The call is not repeated until they are taken.
+    /// Confirms are available from ``Publisher/takeConfirms(_:)``. The call is not repeated until they are taken.
     func confirmsAreDue()
     /// ``Congestion/hasStalledQueue`` has changed, and the client publishes with credit.
     func congestionChanged()

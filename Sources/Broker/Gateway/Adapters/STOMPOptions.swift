@@ -2,7 +2,6 @@ package import Primitives
 
 /// The `stomp.*` and `web_stomp.*` settings that the STOMP adapter reads. The defaults are RabbitMQ's.
 package struct STOMPOptions: Sendable {
-    /// The credentials of a client that sends none.
     package var defaultUser = "guest"
     package var defaultPassword = "guest"
     /// The virtual host of a client that sends no `host` header.

@@ -1,10 +1,10 @@
 package import Primitives
 
-/// The input buffer of a protocol whose frames are executed strictly one after another and are parsed whole.
+/// The input buffer of a protocol whose frames are parsed whole and executed strictly in order.
 ///
 /// Frames are parsed in the socket's buffer. Only an incomplete frame, and input that arrives while an operation is
-/// pending, are copied. Both are bounded: a large frame takes its share of the memory for large messages, and what
-/// waits counts as ``HeldInput``.
+/// pending, are copied. Both are bounded: a large frame reserves memory in the budget for large messages, and waiting
+/// input counts as ``HeldInput``.
 package final class SerialInput {
     /// The result of trying to execute the first buffered frame ahead of the pending operation.
     package enum Overtaking {
@@ -91,7 +91,7 @@ package final class SerialInput {
         start = 0
     }
 
-    /// Returns the reason to give up on the pending operation, if it has taken too long.
+    /// Returns a refusal if the pending operation has timed out.
     package func stall(now: Instant) -> Refusal? { pausedSince.flatMap { channel?.stall(since: $0, now: now) } }
 
     /// Passes the buffered input and `new` to `parse`. A call from within `parse` does nothing.

@@ -1,7 +1,7 @@
 package import Primitives
 
-/// A large body on its way into a connection's output. It is copied only if the socket cannot take it at once, and then
-/// once for all receivers.
+/// A large body that is being written to a connection. It is copied only if the socket cannot take it immediately, and
+/// that copy is shared by all receivers.
 package struct OutgoingBody {
     /// Smaller bodies are copied to the output.
     package static let minSize = 256 << 10
@@ -30,8 +30,8 @@ package struct OutgoingBody {
     }
 }
 
-/// Hands a connection's output to its transport. The transport copies what it gets, so a large body goes there in
-/// slices, as the socket takes them, and later output waits behind it.
+/// Passes a connection's output to its transport. The transport copies its input, so a large body is passed in slices
+/// as the socket accepts them. Later output is queued until then.
 final class SocketQueue {
     private struct Segment {
         var head: Bytes
@@ -40,7 +40,7 @@ final class SocketQueue {
     }
 
     /// The transport's reduced high-water mark, and the size of a slice while memory is tight.
-    private static let narrowSize = 32 << 10
+    private static let reducedSize = 32 << 10
     private static let sliceSize = 256 << 10
     /// The approximate memory overhead of a segment, in bytes.
     private static let overhead = 160
@@ -51,7 +51,7 @@ final class SocketQueue {
     /// The bytes of all segments, and those of their heads.
     private var queuedBytes = 0
     private var headBytes = 0
-    private var isNarrow = false
+    private var isReduced = false
 
     init(_ transport: any ConnectionTransport, _ gateway: GatewayLoop) {
         self.transport = transport
@@ -60,7 +60,7 @@ final class SocketQueue {
 
     var isEmpty: Bool { segments.isEmpty }
     var isWritable: Bool { segments.isEmpty && transport.isWritable }
-    /// The bytes that the socket has not accepted, and those of them that belong to this connection alone.
+    /// The unsent bytes in total, and without the bodies that are shared with other connections.
     var waitingBytes: Int { transport.waitingBytes + queuedBytes }
     var ownBytes: Int { transport.waitingBytes + headBytes + segments.count * SocketQueue.overhead }
 
@@ -93,10 +93,10 @@ final class SocketQueue {
     private func writeSlice(
         _ head: UnsafeRawBufferPointer, _ body: UnsafeRawBufferPointer, _ range: Range<Int>
     ) -> Range<Int> {
-        let slice = range.prefix(gateway.clientBudget.isTight ? SocketQueue.narrowSize : SocketQueue.sliceSize)
+        let slice = range.prefix(gateway.clientBudget.isTight ? SocketQueue.reducedSize : SocketQueue.sliceSize)
         transport.write(head, followedBy: UnsafeRawBufferPointer(rebasing: body[slice]))
         gateway.flushing.sliceAllowance -= slice.count
-        if !isNarrow && slice != range && transport.waitingBytes > 0 { setNarrow(true) }
+        if !isReduced && slice != range && transport.waitingBytes > 0 { setNarrow(true) }
         return slice.upperBound..<range.upperBound
     }
 
@@ -124,11 +124,11 @@ final class SocketQueue {
         return !segments.isEmpty && transport.isWritable
     }
 
-    /// Makes the transport report early that it is not writable, or restores its usual high-water mark.
-    func setNarrow(_ isNarrow: Bool) {
-        guard isNarrow != self.isNarrow else { return }
-        self.isNarrow = isNarrow
-        transport.setHighWater(isNarrow ? SocketQueue.narrowSize : gateway.configuration.outputHighWater)
+    /// Lowers the transport's high-water mark, or restores the configured one.
+    func setNarrow(_ isReduced: Bool) {
+        guard isReduced != self.isReduced else { return }
+        self.isReduced = isReduced
+        transport.setHighWater(isReduced ? SocketQueue.reducedSize : gateway.configuration.outputHighWater)
     }
 
     func removeAll() {

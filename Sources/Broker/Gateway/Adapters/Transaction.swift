@@ -3,10 +3,10 @@ import Primitives
 import QuorumQueue
 import Topology
 
-/// The transaction mode of a channel. Publishes are routed immediately, but they and the settlements take effect only
-/// at the commit, which completes when all queues have stored both.
+/// The transaction mode of a channel. Publishes are routed immediately. Publishes and settlements take effect only at
+/// the commit, which completes when all queues have stored both.
 package final class Transaction {
-    /// The refusal of a commit of which some messages may have been stored.
+    /// The refusal for a commit that may have stored only some of its messages.
     package static let partialCommit = Refusal.invalid("partial tx completion")
     /// The refusal of a commit whose messages are stored, but whose acknowledgements may have come too late.
     package static let uncertainCommit = Refusal.invalid(
@@ -22,11 +22,11 @@ package final class Transaction {
     /// The positions in `UnackedRing.heldTags` of the deliveries that the commit removes from their queues.
     private var removals: [Range<Int>] = []
     private var heldCount = 0
-    /// A message was addressed to a replicated queue that had been deleted when it was routed.
+    /// Whether a message was addressed to a replicated queue that was deleted before the message was routed.
     var hasLostQueue = false
     /// Continues the commit that is waiting for its publishes.
     private var completion: ((_ isStored: Bool) -> Void)?
-    /// A queue has refused a message of that commit.
+    /// Whether a queue has refused a message of the current commit.
     private var isPartial = false
 
     fileprivate init(_ channel: GatewayChannel) { self.channel = channel }
@@ -59,14 +59,14 @@ package final class Transaction {
 
     /// Commits the transactions of several channels as one. No delivery is settled before all messages are stored.
     ///
-    /// - Parameter answer: called at most once. If the adapter ends one channel before, it must end the others too.
+    /// - Parameter answer: called at most once. If the adapter ends one channel earlier, it must end the others too.
     static func commit(_ parts: [Transaction], _ answer: @escaping (Refusal?) -> Void) {
         let pending = PendingCommit(of: parts.map(\.channel), on: parts[0].channel.gateway)
         let done = { (refusal: Refusal?) in
             pending.end()
             answer(refusal)
         }
-        // The acknowledgements may share an entry with the messages, and could not be taken back later.
+        // Routes made without a lease are checked first. Acknowledgements sent with the messages cannot be undone.
         guard parts.contains(where: { !$0.unleasedRoutes.isEmpty }) else { return send(parts, done) }
         parts[0].channel.gateway.lease.whenHeld(for: parts[0].channel) { [channels = parts.map(\.channel)] in
             if channels.allSatisfy({ !$0.hasEnded }) { send(parts, done) }
@@ -76,7 +76,7 @@ package final class Transaction {
     private var unleasedRoutes: [UnleasedRoute] { channel.publisher.held.messages.compactMap(\.state.unleasedRoute) }
 
     private static func send(_ parts: [Transaction], _ done: @escaping (Refusal?) -> Void) {
-        if let refusal = obstacle(to: parts) { return done(refusal) }
+        if let refusal = blockingReason(for: parts) { return done(refusal) }
         let sessions = parts.flatMap(\.settlingSessions)
         let replacedConsumers = { parts.reduce(0) { $0 + $1.channel.subscriptions.revoked.replacedConsumers } }
         let replacedBefore = replacedConsumers()
@@ -88,7 +88,7 @@ package final class Transaction {
                 awaited -= 1
                 isComplete = isComplete && isStored
                 guard awaited == 0 else { return }
-                // A queue that is deleted before it has stored a message does not count as having refused it.
+                // A deleted queue does not refuse the message, so settling could lose both the input and its result.
                 let losesResult = parts.contains { !$0.removals.isEmpty && $0.isAnyDeleted(namedQueues) }
                 guard isComplete, !losesResult else { return done(partialCommit) }
                 for part in parts { part.settle() }
@@ -100,8 +100,8 @@ package final class Transaction {
         }
     }
 
-    /// Returns the reason why a commit could take effect only in part, as far as that is known before it begins.
-    private static func obstacle(to parts: [Transaction]) -> Refusal? {
+    /// Returns a refusal if it is already known that the commit could take effect only in part.
+    private static func blockingReason(for parts: [Transaction]) -> Refusal? {
         if parts.contains(where: \.removesRevokedDelivery) { return revokedDelivery }
         let connection = parts[0].channel.connection
         let routes = parts.flatMap(\.unleasedRoutes)
@@ -154,7 +154,6 @@ package final class Transaction {
         forgetSettlements()
     }
 
-    /// Continues the commit once all queues have answered its publishes.
     func continueCommit() {
         guard let done = completion else { return }
         channel.publisher.takeConfirms { if !$0.isAck { isPartial = true } }
@@ -167,7 +166,7 @@ package final class Transaction {
 }
 
 extension GatewayChannel {
-    /// Puts the channel into transaction mode. All its publishes must be confirmed.
+    /// Puts the channel into transaction mode. It must have no unconfirmed publishes.
     @discardableResult package func beginTransactions() -> Transaction {
         if let transaction { return transaction }
         precondition(publisher.unconfirmed == 0, "a commit takes every confirm for its own")

@@ -6,7 +6,6 @@ struct ChunkRecords {
     enum Step {
         /// A record, and where it lies in the chunk's data.
         case record(offset: UInt64, Range<Int>)
-        /// Records that cannot be unpacked, because they are compressed or malformed.
         case skipped(offsets: Range<UInt64>)
     }
 

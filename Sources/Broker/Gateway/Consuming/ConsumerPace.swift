@@ -1,6 +1,6 @@
 package import Primitives
 
-/// How fast a consumer acknowledges. It is sampled from the consumer's counters, so it costs nothing per message.
+/// Measures a consumer's acknowledgement rate. It samples the consumer's counters, so it costs nothing per message.
 package struct ConsumerPace: Sendable {
     private struct Sample {
         var acknowledged: UInt64 = 0
@@ -12,7 +12,7 @@ package struct ConsumerPace: Sendable {
     private var older = Sample()
     private var newer = Sample()
     private var answered: UInt64 = 0
-    /// Acknowledgements a second, over the last five to ten seconds.
+    /// Acknowledgements per second, over the last five to ten seconds.
     package private(set) var rate = 0.0
     /// Since when the consumer has held messages without settling any; nil if it holds none.
     package private(set) var quietSince: Instant?

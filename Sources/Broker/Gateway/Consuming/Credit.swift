@@ -3,7 +3,6 @@ import QueueClient
 import QuorumQueue
 import Topology
 
-/// The part of an adapter that is notified of state changes of a subscription with credit.
 package protocol CreditObserver: AnyObject {
     /// A drain is complete: all messages for it have been delivered, and no credit is left.
     ///
@@ -18,13 +17,13 @@ package protocol CreditObserver: AnyObject {
 ///
 /// The client's credit is enforced here, on its node, so it is exact across failovers. The queue is given the same
 /// credit in steps, as the highest delivery number that it may assign. Messages therefore wait here only if the client
-/// withdraws credit while they are on their way, or while the adapter's ``DeliveryGate`` is closed.
+/// withdraws credit while they are in flight, or while the adapter's ``DeliveryGate`` is closed.
 package final class Credit {
     private enum Drain {
         case none
         /// The client wants a drain, and the queue has not been asked yet.
         case wanted
-        /// The queue was asked with this command.
+        /// The queue was asked to drain. `serial` identifies the request.
         case asked(serial: UInt64)
         /// The queue has assigned messages up to this delivery number. With `hasMore`, it stopped only at its limit.
         case answered(through: UInt64, ready: UInt64, hasMore: Bool)
@@ -32,7 +31,7 @@ package final class Credit {
         var ready: UInt64? { if case .answered(_, let ready, _) = self { ready } else { nil } }
     }
 
-    /// How long a message waits for credit, or for the gate, before other consumers can have it.
+    /// How long a message waits for credit, or for the gate, before it is requeued for other consumers.
     private static let creditWaitLimit = Interval.milliseconds(500)
     private static let gateWaitLimit = Interval.seconds(5)
 
@@ -41,14 +40,14 @@ package final class Credit {
     package var observer: (any CreditObserver)?
     /// Set by an adapter that cannot always send what the client has credit for.
     package var gate: DeliveryGate?
-    /// Whether the gate is to call `resume`.
+    /// Whether this is registered with the closed gate, which calls `resume` when it opens.
     var isStalled = false
     /// The deliveries that the client still allows.
     package private(set) var remaining: UInt64 = 0
     /// Whether the subscription is its queue's single active consumer, as last reported to the observer.
     package private(set) var isActive: Bool?
 
-    /// The highest delivery number that has arrived, or that never will.
+    /// Every delivery up to this number has arrived or was skipped.
     private var received: UInt64 = 0
     /// The highest delivery number that the queue may assign.
     private var granted: UInt64 = 0
@@ -56,10 +55,10 @@ package final class Credit {
     /// The client's output, which counts the bytes of the waiting messages of all its subscriptions.
     private let output: ConnectionOutput
     /// When the waiting messages last made progress.
-    private var starvedSince: Instant?
+    private var waitingSince: Instant?
     private var drain = Drain.none
     private var drainCount: UInt64 = 0
-    /// What the queue last said about the single active consumer.
+    /// Whether the queue last reported this consumer as its single active consumer.
     private var isActiveInQueue = false
     private var hasAskedActivity = false
 
@@ -71,12 +70,12 @@ package final class Credit {
     /// Whether so many bytes are buffered here that the queue's leader must pause deliveries.
     private(set) var isOverfull = false
 
-    /// The messages that a stream may deliver now.
-    var allowance: UInt64 { isHeld() || !waiting.isEmpty ? 0 : remaining }
+    /// The number of messages that a stream may deliver now.
+    var allowance: UInt64 { isGateClosed() || !waiting.isEmpty ? 0 : remaining }
 
     /// Returns whether the gate is closed. If so, `resume` is called when it opens.
     @inline(__always)
-    private func isHeld() -> Bool {
+    private func isGateClosed() -> Bool {
         guard let gate, !gate.isOpen else { return false }
         gate.stall(self)
         return true
@@ -96,9 +95,9 @@ package final class Credit {
     }
 
     func resume() {
-        while let subscription, remaining > 0, !isHeld(), let next = waiting.popFirst() {
+        while let subscription, remaining > 0, !isGateClosed(), let next = waiting.popFirst() {
             output.waitingForCredit -= next.message.count
-            starvedSince = nil
+            waitingSince = nil
             subscription.hand(firstNumber: next.number, next.history, MessageBodies(next.message))
         }
         subscription?.feed?.wake()
@@ -107,10 +106,10 @@ package final class Credit {
 
     // MARK: Deliveries
 
-    /// Returns whether a message can be delivered now. If not, it is kept until it can.
+    /// Returns whether a message can be delivered now. If not, it is buffered or requeued.
     @inline(__always)
     func admits(_ number: UInt64, _ history: DeliveryRecord, _ message: UnsafeRawBufferPointer) -> Bool {
-        guard remaining == 0 || isHeld() else { return true }
+        guard remaining == 0 || isGateClosed() else { return true }
         keep(number, history, message)
         return false
     }
@@ -152,7 +151,7 @@ package final class Credit {
 
     var wantsDrain: Bool { if case .wanted = drain { true } else { false } }
 
-    /// The stream has no further message now.
+    /// Called when the stream has no more messages for now.
     func streamIsExhausted() {
         if case .wanted = drain, waiting.isEmpty { finishDrain(available: 0) }
     }
@@ -165,8 +164,8 @@ package final class Credit {
         if case .none = drain {} else if remaining == 0 { return finishDrain(available: drain.ready) }
         guard let session = subscription.session else { return }
         let configuration = subscription.channel.gateway.configuration
-        let isHeld = isHeld()
-        if waiting.isEmpty && !isHeld { setOverfull(false) }
+        let isGateClosed = isGateClosed()
+        if waiting.isEmpty && !isGateClosed { setOverfull(false) }
         var ahead = min(remaining, UInt64(configuration.autoAckWindow))
         ahead -= min(ahead, UInt64(waiting.count))
         let limit = received + ahead
@@ -174,12 +173,12 @@ package final class Credit {
         switch drain {
         case .none:
             // More credit is passed on in steps, so that it does not cost a command for each message.
-            guard limit < given || (limit > given && !isHeld && 16 * (limit - given) >= ahead) else { return }
+            guard limit < given || (limit > given && !isGateClosed && 16 * (limit - given) >= ahead) else { return }
             granted = limit
             session.setCredit(subscription.consumer, limit: limit)
         case .wanted:
             // Settlements that were not sent to the queue yet would leave deliveries counted in its prefetch limit.
-            guard waiting.isEmpty, !isHeld, subscription.throttle.flow == .full, !subscription.awaitsSocket else {
+            guard waiting.isEmpty, !isGateClosed, subscription.throttle.flow == .full, !subscription.awaitsSocket else {
                 return
             }
             if subscription.channel.gateway.planted(.drainsEarly) { return finishDrain(available: 0) }
@@ -233,13 +232,13 @@ package final class Credit {
     /// - Returns: whether the next tick is needed.
     func tick(now: Instant) -> Bool {
         guard let subscription, let session = subscription.session, !waiting.isEmpty else {
-            starvedSince = nil
+            waitingSince = nil
             return false
         }
-        let since = starvedSince ?? now
-        starvedSince = since
+        let since = waitingSince ?? now
+        waitingSince = since
         if now - since >= Credit.gateWaitLimit && subscription.mayRequeue {
-            // The queue would assign them again at once.
+            // Withdraw the credit first, or the queue would assign the requeued messages to this consumer again.
             granted = 0
             session.setCredit(subscription.consumer, limit: 0)
             requeueWaiting(keeping: 0)

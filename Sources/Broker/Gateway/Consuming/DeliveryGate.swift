@@ -3,14 +3,14 @@ import Primitives
 /// Stops the deliveries of several subscriptions with credit together, while their adapter cannot send any.
 package final class DeliveryGate {
     package private(set) var isOpen = true
-    /// The subscriptions that have something to do once the gate opens, in the order in which they continue.
+    /// The subscriptions to resume when the gate opens, in order.
     private var stalled = Ring<Credit>()
 
     package init() {}
 
     package func close() { isOpen = false }
 
-    /// Lets the subscriptions continue in turn, until the gate is closed again.
+    /// Resumes the subscriptions in order, until the gate is closed again.
     package func open() {
         isOpen = true
         while isOpen, let credit = stalled.popFirst() {

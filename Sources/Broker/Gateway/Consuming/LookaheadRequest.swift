@@ -3,16 +3,17 @@ import QueueClient
 import QuorumQueue
 import Topology
 
-/// How far a queue's leader may send ahead of a consumer's committed acknowledgements.
+/// A consumer's lookahead (speculative delivery): how many messages the queue's leader may send before the consumer's
+/// acknowledgements are committed.
 ///
-/// If the leader's node fails together with the consumer's, so many messages come again as redeliveries. A consumer
-/// therefore asks for only as much as its speed needs, and a slow one for nothing.
+/// If the leader's node and the consumer's node both fail, that many messages are redelivered. A consumer therefore
+/// requests only as much as its rate needs, and a slow consumer requests none.
 struct LookaheadRequest {
-    /// What the consumer's speed needs.
+    /// The lookahead that the consumer's rate needs.
     fileprivate(set) var limit: UInt32 = 0
-    /// What the queue was last told: the same, or 0 if it must not send ahead.
+    /// The lookahead last sent to the queue: `limit`, or 0 if the queue has lookahead disabled.
     fileprivate var requested: UInt32 = 0
-    /// The acknowledgements since the last review, which comes about twice a second.
+    /// The acknowledgements since the last `reviewLookahead`, which runs about twice a second.
     fileprivate var recent = 0
 }
 
@@ -30,7 +31,7 @@ extension Subscription {
         if needed > pace.lookahead.limit { request(lookahead: needed) }
     }
 
-    /// Lowers the limit once the consumer has fallen to half of the speed that earned it, and follows the policies.
+    /// Lowers the limit once the consumer's rate has halved, and applies policy changes.
     func reviewLookahead() {
         let needed = neededLookahead(for: 2 &* pace.lookahead.recent)
         pace.lookahead.recent = 0

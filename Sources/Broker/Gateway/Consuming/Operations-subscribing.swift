@@ -23,7 +23,7 @@ extension Operations {
         to name: String, _ options: SubscriptionOptions, for subscriber: any Subscriber, retry: TakeoverRetry,
         _ answer: @escaping Answer<Subscription>
     ) {
-        // A queue forbids a consumer only because of another one's exclusive use.
+        // A queue answers `forbidden` only because of an exclusive consumer.
         let attached: Answer<Subscription> = { result in
             guard case .failure(.forbidden) = result, !retry.isExhausted, isTakeoverPending else {
                 return answer(result)

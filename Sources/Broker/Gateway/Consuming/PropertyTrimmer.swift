@@ -37,7 +37,7 @@ package enum PropertyTrimmer {
 }
 
 extension MessageView {
-    /// The count headers that this queue raises. Those of a dead letter go on from the counts of its earlier queues.
+    /// The delivery count headers to set. For a dead letter, they continue from the counts of its earlier queues.
     func countHeaders(_ history: DeliveryRecord, adding last: Int64 = 0) -> [(name: StaticString, value: Int64)] {
         let counts: [(name: StaticString, own: Int64)] = [
             ("x-acquired-count", Int64(history.acquiredCount) + last),

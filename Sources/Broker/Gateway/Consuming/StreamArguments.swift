@@ -3,7 +3,7 @@ import Primitives
 import StreamLog
 import Topology
 
-/// What a consumer's arguments ask of a stream, or of a queue's history.
+/// The validated consumer arguments for reading a stream or a queue's history.
 struct StreamArguments {
     static let offsetName = "x-stream-offset"
 

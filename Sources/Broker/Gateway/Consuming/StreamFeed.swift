@@ -23,13 +23,12 @@ final class StreamFeed {
     /// RabbitMQ's Python client runs its message handler too early if transfers arrive together with the `attach`.
     private static let firstTransferDelay = Interval.milliseconds(25)
 
-    /// False for the history of a queue.
     let isStream: Bool
     private let cursor: StreamCursor
     private let filter: StreamFilter?
     private let selection: MessageFilter?
     private let readsAMQP10: Bool
-    /// The routing key of messages from stream protocol clients.
+    /// The stream's name, which is the routing key of messages from stream protocol clients.
     private let name: Bytes
     /// Nil once the feed is closed, which breaks the reference cycle.
     private var subscription: Subscription?
@@ -43,14 +42,14 @@ final class StreamFeed {
     /// Whether the next turn is scheduled, or waits for the client to read.
     private var isTurnPending = false
     private var hasReportedSkip = false
-    /// The records at which a shovel stops, because it must not skip them.
+    /// Offsets that cannot be unpacked. A shovel stops there, because it must not skip records.
     private var unreadable: Range<UInt64>?
     /// Counts drains. Each one refreshes the stream's end offset, which a cursor without credit does not track.
     private var drainsBegun = 0
     private var drainsAsked = 0
     private var drainsAnswered = 0
 
-    /// Starts to deliver in a later turn.
+    /// Schedules the first delivery for a later turn.
     init(_ cursor: StreamCursor, filter: StreamFilter?, for subscription: Subscription) {
         self.cursor = cursor
         self.filter = filter
@@ -224,8 +223,8 @@ final class StreamFeed {
         }
     }
 
-    /// Delivers a message with oversized properties as a body, in AMQP 1.0's encoding. A queue would keep such a
-    /// message for another consumer, but in a stream that would leave a gap.
+    /// Delivers a message with oversized properties as a body, in AMQP 1.0 encoding. A queue would keep such a message
+    /// for another consumer, but skipping it in a stream would leave a gap.
     private func wrap(
         _ record: UnsafeRawBufferPointer, _ format: StreamChunk.Format, offset: UInt64, replacingEnvelopeAt start: Int
     ) {

@@ -23,7 +23,6 @@ package enum SubscriptionEnd: Sendable {
     case unreadable(String)
 }
 
-/// How a client wants to consume from a queue.
 package struct SubscriptionOptions {
     package enum Acknowledgement: Sendable {
         /// A delivery is settled when the socket has accepted it.
@@ -45,14 +44,14 @@ package struct SubscriptionOptions {
     /// A consumer of a stream gets only the messages that match. A queue refuses it.
     package var filter = MessageFilter()
     package var isExclusive = false
-    /// `x-priority` and `x-consumer-timeout` are understood, and so are those of `StreamArguments`.
+    /// The consumer arguments. `x-priority`, `x-consumer-timeout` and those of `StreamArguments` are supported.
     package var arguments = FieldTable()
     /// Whether the client can be told that its subscription has ended. If not, a timeout fails the channel.
     package var supportsCancellation = false
     /// The shovel or federation link that consumes; 0 for other consumers. See `ConsumerOptions.link`.
     package var link: UInt64 = 0
-    /// Set by a shovel: the `StreamStart.stream` to which its offset belongs, or 0. Another stream is read from its
-    /// first record.
+    /// Set by a shovel: the `StreamStart.stream` that its offset belongs to, or 0. If the stream has a different
+    /// identity, it is read from its first record.
     package var knownStream: UInt64?
 
     package init(tag: String, acknowledgement: Acknowledgement) {
@@ -96,7 +95,6 @@ package struct DeliveryRun: ~Copyable {
     /// Owns the current delivery, if it was converted from another format.
     private var converted = Bytes()
 
-    /// - Parameter bytes: the memory of `bodies`.
     init(
         _ subscription: Subscription, firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies,
         bytes: UnsafeRawBufferPointer

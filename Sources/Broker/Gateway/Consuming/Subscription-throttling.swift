@@ -10,18 +10,17 @@ import Topology
 ///
 /// While the cluster has nodes that cannot pause, the deliveries that still arrive are requeued instead.
 struct Throttle {
-    /// How many messages the queue assigns to the consumer.
     enum Flow {
         /// As many as the prefetch allows.
         case full
-        /// The queue was asked for one message at a time and has not answered yet. What still arrives is requeued.
-        case narrowing
+        /// The queue was asked to assign one message at a time and has not answered. Arriving messages are requeued.
+        case reducing
         /// One message at a time.
-        case narrow
+        case reduced
     }
 
     fileprivate(set) var flow = Flow.full
-    /// Whether the queue's leader was asked to hold the deliveries back.
+    /// Whether the queue's leader was asked to pause the deliveries.
     fileprivate var isPaused = false
     /// Distinguishes a pause from the next one.
     fileprivate var pauseCount: UInt32 = 0
@@ -30,10 +29,10 @@ struct Throttle {
 }
 
 extension Subscription {
-    /// How long a paused consumer keeps its unsent messages. A client that merely reads slowly is back before then.
+    /// How long a paused consumer keeps its unsent messages. A client that merely reads slowly resumes sooner.
     private static let holdTime = Interval.seconds(1)
 
-    /// How many more messages than it holds the queue may assign to a consumer without a prefetch count.
+    /// For a consumer without a prefetch count: how many messages the queue may assign beyond the unsettled ones.
     static let headroom = QueueSettings().defaultPrefetch
 
     /// Lets a consumer without a prefetch count hold any number of messages. The limit follows what the client has
@@ -47,8 +46,8 @@ extension Subscription {
         updateWindow()
     }
 
-    /// Pauses this consumer, which has delivered to a backed-up connection. If the backlog has doubled nevertheless,
-    /// all consumers of the connection are paused, because each could otherwise add one large message.
+    /// Pauses this consumer after a delivery to a backed-up connection. If the backlog has reached twice its limit,
+    /// pauses all consumers of the connection, because each could otherwise add one large message.
     func pauseAfterDelivery() {
         guard !throttle.isPaused, session?.canPause == true else { return }
         guard output.waitingBytes >= 2 * channel.gateway.configuration.backlogLimit else { return pause() }
@@ -68,10 +67,10 @@ extension Subscription {
         updatePause()
         output.throttled.append(self)
         // A queue with a length limit would drop or refuse the messages that it can no longer assign.
-        guard queueArguments.map({ !Subscription.isLimited($0) }) ?? false else { return }
+        guard queueArguments.map({ !Subscription.hasLengthLimit($0) }) ?? false else { return }
         guard outstandingLimit != 1 else { return awaitIdleConsumers(during: pause) }
-        throttle.flow = .narrow
-        // The answer follows the leader's report of all messages that were assigned under the former prefetch.
+        throttle.flow = .reduced
+        // The callback runs after the leader has reported all messages assigned under the previous prefetch.
         session.setPrefetch(consumer, window) { [self] in awaitIdleConsumers(during: pause) }
     }
 
@@ -84,13 +83,13 @@ extension Subscription {
             }
             channel.gateway.queues.counts(of: queue) { [self] answer in
                 guard isStillPaused(pause) else { return }
-                // The ready messages of a work queue may be waiting for the unsent ones.
+                // In a work queue, the unsent messages may be blocking ready ones.
                 let mayBlock = session?.handle.workQueue?.mayBlock == true
                 guard let counts = answer.counts, counts.ready == 0 || mayBlock, counts.consumers > 1, mayRequeue else {
                     return awaitIdleConsumers(during: pause)
                 }
                 if let last = session?.returnHeld(consumer) { credit?.noteReceived(through: last) }
-                // The queue may assign another message, which would hold its group while the client is stalled.
+                // The queue may assign another message, which would block its message group.
                 if mayBlock { awaitIdleConsumers(during: pause) }
             }
         }
@@ -108,9 +107,9 @@ extension Subscription {
         if throttle.flow == .full, !throttle.isPaused, let session, outstandingLimit != 1,
             !session.canPause || channel.gateway.clientBudget.isExhausted, mayRequeue
         {
-            narrow()
+            reduceFlow()
         }
-        guard throttle.flow == .narrowing else { return false }
+        guard throttle.flow == .reducing else { return false }
         requeue(number...number, .unused)
         return true
     }
@@ -119,22 +118,22 @@ extension Subscription {
         queueRecord.map { channel.gateway.effectiveArguments(of: $0) }
     }
 
-    private static func isLimited(_ arguments: TopologyArguments) -> Bool {
+    private static func hasLengthLimit(_ arguments: TopologyArguments) -> Bool {
         arguments["max-length"] != nil || arguments["max-length-bytes"] != nil
     }
 
-    /// Whether a requeued message gets its old position. A queue that is over its length would drop it, and one that
-    /// delays requeued messages would change their order.
+    /// Whether a requeued message returns to its old position. A queue over its length limit would drop it, and a queue
+    /// with delayed retries would reorder it.
     var mayRequeue: Bool {
         guard let arguments = queueArguments else { return false }
         let delays = arguments["delayed-retry-type"]
-        return !Subscription.isLimited(arguments) && delays != .string("all") && delays != .string("returned")
+        return !Subscription.hasLengthLimit(arguments) && delays != .string("all") && delays != .string("returned")
     }
 
-    private func narrow() {
-        throttle.flow = .narrowing
+    private func reduceFlow() {
+        throttle.flow = .reducing
         session?.setPrefetch(consumer, window) { [self] in
-            throttle.flow = .narrow
+            throttle.flow = .reduced
             if output.isBackedUp { output.throttled.append(self) } else { unthrottle() }
         }
     }
@@ -143,17 +142,17 @@ extension Subscription {
     func unthrottle() {
         guard state == .active || state == .attaching else { return }
         if let feed { return feed.resume() }
-        precondition(throttle.isPaused || throttle.flow == .narrow, "only a throttled consumer waits for its client")
+        precondition(throttle.isPaused || throttle.flow == .reduced, "only a throttled consumer waits for its client")
         if throttle.isPaused {
             throttle.isPaused = false
             updatePause()
         }
-        guard throttle.flow == .narrow else { return }
+        guard throttle.flow == .reduced else { return }
         throttle.flow = .full
         updateWindow()
         credit?.update()
     }
 
-    /// Tells the queue's leader whether to hold the deliveries back.
+    /// Tells the queue's leader whether to pause the deliveries.
     func updatePause() { session?.setPaused(consumer, throttle.isPaused || credit?.isOverfull == true) }
 }

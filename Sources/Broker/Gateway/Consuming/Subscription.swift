@@ -13,7 +13,7 @@ package final class Subscription: QueueConsumer {
         case active
         /// The consumer has ended, but its deliveries can still be settled.
         case cancelled
-        /// It holds the message of a single get.
+        /// The subscription holds the message of a single get.
         case getting
     }
 
@@ -24,11 +24,10 @@ package final class Subscription: QueueConsumer {
     let channel: GatewayChannel
     let table: SubscriptionTable
     let output: ConnectionOutput
-    /// Identifies the subscription in the table's unacknowledged deliveries.
+    /// The subscription's index in `SubscriptionTable.slots`, by which unacknowledged deliveries refer to it.
     let slot: UInt32
     var options: SubscriptionOptions
     let isAutoAck: Bool
-    /// Whether the queue follows the rules of classic queues.
     let isClassic: Bool
     /// The milliseconds that the client has to acknowledge a delivery; nil for no limit.
     let timeout: UInt64?
@@ -46,11 +45,10 @@ package final class Subscription: QueueConsumer {
     var withheld = WithheldDeliveries()
     /// Set if the client grants credit instead of setting a prefetch count.
     package private(set) var credit: Credit?
-    /// The limit in force without a prefetch count; nil where the queue's fixed limit applies. See `slideLimit`.
+    /// The current limit for a consumer without a prefetch count; nil if the queue's limit applies. See `slideLimit`.
     var slidingLimit: UInt32?
     /// Completes the pending `Operations.subscribe`.
     var attached: Operations.Answer<Subscription>?
-    /// The number of deliveries that are not settled.
     private(set) var outstanding = 0
     /// No delivery of this subscription up to this tag is unsettled.
     var settledThrough: UInt64 = 0
@@ -60,7 +58,7 @@ package final class Subscription: QueueConsumer {
     var pace = ConsumerPace()
     var positionOffset: UInt64?
     /// Auto-acknowledged deliveries that are in the output and not settled.
-    private var written: ClosedRange<UInt64>?
+    private var unsettledAutoAcks: ClosedRange<UInt64>?
 
     init(
         _ channel: GatewayChannel, slot: UInt32, queue: QueueRecord, _ options: SubscriptionOptions, timeout: UInt64?,
@@ -114,7 +112,7 @@ package final class Subscription: QueueConsumer {
             for number in firstNumber..<firstNumber + UInt64(bodies.endIndex) { requeue(number...number, .unused) }
             return
         }
-        // RabbitMQ's classic queues add no headers with counts. In AMQP 1.0, JMS reads `JMSRedelivered` from the count.
+        // RabbitMQ's classic queues add no delivery count headers. AMQP 1.0 keeps them: JMS derives `JMSRedelivered`.
         let hidesCounts = (isClassic && !options.readsAMQP10) || options.link != 0
         bodies.bytes.withUnsafeBytes { bytes in
             var run = DeliveryRun(
@@ -154,11 +152,11 @@ package final class Subscription: QueueConsumer {
             outstanding += 1
             return table.unacked.append(source: slot, number: number, time: channel.gateway.deliveryTime)
         }
-        if let open = written, open.upperBound + 1 == number {
-            written = open.lowerBound...number
+        if let open = unsettledAutoAcks, open.upperBound + 1 == number {
+            unsettledAutoAcks = open.lowerBound...number
         } else {
             settleWritten()
-            written = number...number
+            unsettledAutoAcks = number...number
             throttle.unreadSince = channel.gateway.deliveryTime
             output.autoAcks.append(self)
         }
@@ -168,31 +166,30 @@ package final class Subscription: QueueConsumer {
     /// Settles the auto-acknowledged deliveries, which the socket has accepted. Once the socket is gone they stay
     /// unsettled, and the end of the channel requeues them.
     func settleWritten() {
-        guard let numbers = written, !output.hasLostSocket else { return }
-        written = nil
+        guard let numbers = unsettledAutoAcks, !output.hasLostSocket else { return }
+        unsettledAutoAcks = nil
         session?.settle(consumer, numbers)
         if state == .getting { table.free(self) }
     }
 
     /// Whether auto-acknowledged deliveries are in the output and not settled.
-    var awaitsSocket: Bool { written != nil }
+    var awaitsSocket: Bool { unsettledAutoAcks != nil }
 
     /// Whether deliveries that the client does not read keep a work queue from serving its other consumers.
     var blocksQueue: Bool { awaitsSocket && timeout != nil && session?.handle.workQueue?.mayBlock == true }
 
     /// Requeues auto-acknowledged deliveries that the socket has not accepted in time. Returns whether it did.
     func expireWritten() -> Bool {
-        guard let numbers = written, let timeout,
+        guard let numbers = unsettledAutoAcks, let timeout,
             UInt64(channel.gateway.deliveryTime &- throttle.unreadSince) * GatewayLoop.deliveryTimeUnit >= timeout
         else { return false }
-        written = nil
+        unsettledAutoAcks = nil
         requeue(numbers, .unused)
         return true
     }
 
     // MARK: Settling
 
-    /// Sends the client's decision about deliveries to the queue.
     func apply(_ settlement: Settlement, to numbers: ClosedRange<UInt64>) {
         outstanding -= numbers.count
         switch settlement {
@@ -235,11 +232,10 @@ package final class Subscription: QueueConsumer {
 
     // MARK: Ending
 
-    /// The queue was deleted, or has replaced the consumer.
     func endedByQueue() {
         if session?.handle.client.isGone == false { table.noteReplaced(self) }
         session = nil
-        written = nil
+        unsettledAutoAcks = nil
         table.endedByQueue(self)
     }
 

@@ -13,7 +13,7 @@ extension SubscriptionTable {
     ///   those have ended.
     package func release(_ subscription: Subscription, keeping kept: [ClosedRange<UInt64>]) {
         if subscription.state == .active { stop(subscription) }
-        // Nobody can settle the deliveries that have timed out any more.
+        // No client can settle the timed-out deliveries any more.
         unacked.take(tags: 1...UInt64.max, of: UnackedRing.expired) { _, _ in }
         guard self[slot: subscription.slot] === subscription else { return }
         // The messages of a stream or a deleted queue are not redelivered.
@@ -36,7 +36,7 @@ extension SubscriptionTable {
         revoked.insert(unacked.tags(of: subscription.slot))
     }
 
-    /// The client is about to requeue deliveries. An open transaction that acknowledges one of them cannot commit then.
+    /// Called before the client requeues deliveries, so that an open transaction that acknowledges one cannot commit.
     func revokeClaimed(in tags: ClosedRange<UInt64>, of subscription: Subscription?) {
         for claimed in channel.namedTransactions.claimedTags(in: tags) {
             revoked.insert(
@@ -44,35 +44,35 @@ extension SubscriptionTable {
         }
     }
 
-    /// Requeues the unsettled deliveries of a channel that ends. Each message of a get counts as a failed delivery.
-    /// The queue decides which of a consumer's messages does; while older nodes remain, it is the oldest one.
+    /// Requeues the unsettled deliveries of a channel that ends. Each message of a get counts as a failed delivery. For
+    /// a consumer, the queue chooses the message that counts as failed; while older nodes remain, it is the oldest.
     ///
-    /// A consumer's messages are requeued by one command. One command for each run would fill several log
-    /// entries, and the queue would deliver the first ones to this channel again.
+    /// A consumer's messages are requeued by one command. One command for each run would fill several log entries, and
+    /// the queue would deliver the first messages to this channel again.
     ///
-    /// - Parameter isOrderly: the client or an operator closed the channel. That is no failure in a queue whose owner
-    ///   asked neither for a quorum queue nor for a delivery limit.
+    /// - Parameter isOrderly: the client or an operator closed the channel. This counts as no failure if the queue was
+    ///   declared neither as a quorum queue nor with a delivery limit.
     func requeueAll(isOrderly: Bool) {
         unacked.restoreHeld()
         var handled: Set<UInt32> = []
-        var forgiving: [String: Bool] = [:]
-        func isForgiven(_ subscription: Subscription) -> Bool {
+        var exemptByQueue: [String: Bool] = [:]
+        func isExempt(_ subscription: Subscription) -> Bool {
             guard isOrderly else { return false }
-            let result = forgiving[subscription.queue] ?? hasOnlyDefaultLimit(subscription.queueRecord)
-            forgiving[subscription.queue] = result
+            let result = exemptByQueue[subscription.queue] ?? hasOnlyDefaultLimit(subscription.queueRecord)
+            exemptByQueue[subscription.queue] = result
             return result
         }
         for case let subscription? in slots where subscription.state != .getting {
             subscription.credit?.end()
-            guard isForgiven(subscription) else { continue }
-            // This includes messages that are still on their way, which the queue would count when the session closes.
+            guard isExempt(subscription) else { continue }
+            // This includes messages in flight, which the queue would count as failed when the session closes.
             handled.insert(subscription.slot)
             subscription.requeue(1...CommandLimits.number, .unused)
         }
         for run in takeAll() {
             guard let subscription = self[slot: run.slot] else { continue }
             if subscription.state == .getting {
-                subscription.apply(.requeue(isForgiven(subscription) ? .unused : .failed), to: run.numbers)
+                subscription.apply(.requeue(isExempt(subscription) ? .unused : .failed), to: run.numbers)
             } else if handled.insert(run.slot).inserted {
                 let oldest = run.numbers.lowerBound
                 if topology.isEnabled(.orderedRetries) || channel.gateway.planted(.ignoresFeatureLevel) {
@@ -85,11 +85,11 @@ extension SubscriptionTable {
         }
     }
 
-    /// As `requeueAll`, but ends the subscriptions, and spares the deliveries that a commit is about to settle.
+    /// Like `requeueAll`, but ends the subscriptions, and keeps the deliveries that a commit is about to settle.
     func requeueAllButHeld(isOrderly: Bool) {
         for subscription in consumers { stop(subscription) }
         let loss: ReturnReason = topology.isEnabled(.orderedRetries) ? .lost : .failed
-        // The queue blames one message in each range, so adjacent runs are joined.
+        // The queue counts one failed delivery per range, so adjacent runs are joined.
         var joined: [AcknowledgedRun] = []
         for run in takeAll().sorted(by: { ($0.slot, $0.numbers.lowerBound) < ($1.slot, $1.numbers.lowerBound) }) {
             if let last = joined.last, last.slot == run.slot, last.numbers.upperBound + 1 == run.numbers.lowerBound {
@@ -100,8 +100,8 @@ extension SubscriptionTable {
         }
         for run in joined {
             guard let subscription = self[slot: run.slot] else { continue }
-            let isForgiven = isOrderly && hasOnlyDefaultLimit(subscription.queueRecord)
-            apply(.requeue(isForgiven ? .unused : subscription.state == .getting ? .failed : loss), to: run)
+            let isExempt = isOrderly && hasOnlyDefaultLimit(subscription.queueRecord)
+            apply(.requeue(isExempt ? .unused : subscription.state == .getting ? .failed : loss), to: run)
         }
     }
 

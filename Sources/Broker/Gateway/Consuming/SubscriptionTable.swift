@@ -20,7 +20,7 @@ package final class SubscriptionTable {
     private let gateway: GatewayLoop
     var unacked = UnackedRing()
     var revoked = RevokedDeliveries()
-    /// The subscriptions that are active or have unsettled deliveries, by slot.
+    /// The subscriptions that are active or have unsettled deliveries. A subscription's index here is its slot.
     private(set) var slots: [Subscription?] = []
     private var freeSlots: [UInt32] = []
     private var byTag: [String: Subscription] = [:]
@@ -84,7 +84,7 @@ package final class SubscriptionTable {
         if subscription.output.isBackedUp { subscription.pause() }
     }
 
-    /// Subscribes to what a cursor reads. The subscription closes the cursor.
+    /// Subscribes to a stream through a cursor. The subscription closes the cursor when it ends.
     func subscribe(
         to cursor: StreamCursor, _ filter: StreamFilter?, _ options: SubscriptionOptions,
         for subscriber: any Subscriber, _ answer: @escaping Operations.Answer<Subscription>
@@ -99,7 +99,7 @@ package final class SubscriptionTable {
         }
     }
 
-    /// Returns the options with a consumer tag that is not in use.
+    /// Generates a consumer tag if the options have none, and refuses a tag that is in use.
     private func checked(_ requested: SubscriptionOptions) throws(Refusal) -> SubscriptionOptions {
         var options = requested
         if options.tag.isEmpty { options.tag = gateway.uniqueName("amq.ctag-") }
@@ -130,7 +130,7 @@ package final class SubscriptionTable {
     private func attached(_ subscription: Subscription) {
         channel.announce("consumer.created", subscription.snapshot)
         if subscription.state == .attaching { subscription.activate() }
-        // The permission may have been revoked while the queue's answer was on its way.
+        // The permission may have been revoked while the queue's answer was in flight.
         cancelIfForbidden(subscription)
     }
 
@@ -388,9 +388,9 @@ package final class SubscriptionTable {
 
     /// Requeues deliveries that were not acknowledged in time, and ends their subscriptions.
     private func expireDeliveries() {
-        guard unacked.count > 0, let least = slots.lazy.compactMap({ $0?.timeout }).min() else { return }
+        guard unacked.count > 0, let shortest = slots.lazy.compactMap({ $0?.timeout }).min() else { return }
         var overdue: [AcknowledgedRun] = []
-        unacked.expire(now: gateway.deliveryTime, least: UInt32(clamping: least / GatewayLoop.deliveryTimeUnit)) {
+        unacked.expire(now: gateway.deliveryTime, least: UInt32(clamping: shortest / GatewayLoop.deliveryTimeUnit)) {
             [slots] slot, age in
             guard let timeout = slots[Int(slot)]?.timeout else { return false }
             return UInt64(age) * GatewayLoop.deliveryTimeUnit >= timeout

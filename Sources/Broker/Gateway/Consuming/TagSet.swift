@@ -11,12 +11,10 @@ package struct TagSet {
 
     package func overlaps(_ tags: ClosedRange<UInt64>) -> Bool { !indices(of: tags).isEmpty }
 
-    /// Returns the parts of `tags` that are in the set, in ascending order.
     package func intersection(_ tags: ClosedRange<UInt64>) -> [ClosedRange<UInt64>] {
         ranges[indices(of: tags)].map { $0.clamped(to: tags) }
     }
 
-    /// Returns the parts of `tags` that are not in the set, in ascending order.
     package func gaps(in tags: ClosedRange<UInt64>) -> [ClosedRange<UInt64>] { tags.subtracting(intersection(tags)) }
 
     package mutating func insert(_ tags: ClosedRange<UInt64>) {

@@ -12,7 +12,6 @@ package struct TopicSubscription: Equatable {
 
     package let exchange: String
     package let key: String
-    /// A JMS message selector.
     package var selector: String?
     /// The AMQP 1.0 container ID of a client whose messages the subscription does not get. For an exclusive queue, that
     /// applies only to the connection that owns it.
@@ -53,7 +52,6 @@ package struct TopicSubscription: Equatable {
 }
 
 extension QueueRecord {
-    /// The value of an argument, if it is a string.
     func text(_ argument: String) -> String? { if case .string(let text)? = arguments[argument] { text } else { nil } }
 }
 

@@ -8,17 +8,17 @@ import Primitives
 /// deliveries that the client has not acknowledged, however old they are.
 package struct UnackedRing: Sendable {
     private struct Item: Sendable {
-        /// A slot, or one of the values below.
+        /// A subscription's slot, or one of the special values below.
         var source: UInt32
         /// The time of delivery, in a unit that the caller chooses.
         var time: UInt32
         var number: UInt64
 
         /// Whether an acknowledgement of the tag is an error.
-        var isTaken: Bool { source & UnackedRing.held != 0 }
+        var isAcknowledged: Bool { source & UnackedRing.held != 0 }
     }
 
-    /// Set in a source whose delivery was acknowledged by a transaction that is not committed.
+    /// A flag in `source`: an uncommitted transaction has acknowledged the delivery.
     private static let held: UInt32 = 1 << 31
     /// Marks a delivery that is acknowledged or needs no acknowledgement.
     private static let gap = UInt32.max
@@ -37,14 +37,13 @@ package struct UnackedRing: Sendable {
     private var nextCompaction = UnackedRing.minCompaction
     /// The tags that the open transaction has acknowledged.
     private(set) var heldTags: [UInt64] = []
-    /// Every tag up to this one is taken, so that a multiple acknowledgement need not look at them again.
-    private var takenThrough: UInt64 = 0
-    /// Outstanding deliveries.
+    /// Every tag up to this one is acknowledged, so a `multiple` acknowledgement can start after it.
+    private var acknowledgedThrough: UInt64 = 0
+    /// The number of unacknowledged deliveries.
     package private(set) var count = 0
 
     package init() {}
 
-    /// Tag of the next delivery.
     package var next: UInt64 { base + UInt64(items.count) }
 
     /// How many items take up memory, gaps included.
@@ -82,8 +81,8 @@ package struct UnackedRing: Sendable {
         let isAll = multiple && tag == 0
         guard isAll || isOutstanding(tag) else { return false }
         let end = isAll ? next : tag + 1
-        takeRuns(from: multiple ? takenThrough + 1 : tag, before: end, of: nil, isHeld, emit)
-        if multiple { takenThrough = end - 1 }
+        takeRuns(from: multiple ? acknowledgedThrough + 1 : tag, before: end, of: nil, isHeld, emit)
+        if multiple { acknowledgedThrough = end - 1 }
         return true
     }
 
@@ -101,11 +100,11 @@ package struct UnackedRing: Sendable {
     package func hasOutstanding(in tags: ClosedRange<UInt64>) -> Bool {
         let end = min(tags.upperBound, next - 1) + 1
         guard tags.lowerBound < end else { return false }
-        return (olderIndex(of: tags.lowerBound)..<olderIndex(of: end)).contains { !older[$0].item.isTaken }
-            || (max(tags.lowerBound, base)..<max(end, base)).contains { !items[Int($0 - base)].isTaken }
+        return (olderIndex(of: tags.lowerBound)..<olderIndex(of: end)).contains { !older[$0].item.isAcknowledged }
+            || (max(tags.lowerBound, base)..<max(end, base)).contains { !items[Int($0 - base)].isAcknowledged }
     }
 
-    /// Whether the open transaction has taken the delivery.
+    /// Whether the open transaction has acknowledged the delivery.
     func isHeld(_ tag: UInt64) -> Bool {
         storedSource(of: tag).map { $0 != UnackedRing.gap && $0 & UnackedRing.held != 0 } ?? false
     }
@@ -130,7 +129,7 @@ package struct UnackedRing: Sendable {
         for tag in heldTags {
             self[held: tag] &= ~UnackedRing.held
             if self[held: tag] != UnackedRing.expired { count += 1 }
-            takenThrough = min(takenThrough, tag - 1)
+            acknowledgedThrough = min(acknowledgedThrough, tag - 1)
         }
         heldTags = []
     }
@@ -154,7 +153,7 @@ package struct UnackedRing: Sendable {
             let index = position - older.count
             let item = index < 0 ? older[position].item : items[index]
             // Gaps have no time.
-            if item.isTaken || item.source == UnackedRing.expired { continue }
+            if item.isAcknowledged || item.source == UnackedRing.expired { continue }
             let age = now &- item.time
             guard age >= least else { return }
             guard isOverdue(item.source, age) else { continue }
@@ -194,9 +193,9 @@ extension UnackedRing {
 
     @inline(__always)
     private func isOutstanding(_ tag: UInt64) -> Bool {
-        if tag >= base { return tag < next && !items[Int(tag - base)].isTaken }
+        if tag >= base { return tag < next && !items[Int(tag - base)].isAcknowledged }
         let index = olderIndex(of: tag)
-        return index < older.count && older[index].tag == tag && !older[index].item.isTaken
+        return index < older.count && older[index].tag == tag && !older[index].item.isAcknowledged
     }
 
     private func storedSource(of tag: UInt64) -> UInt32? {
@@ -234,18 +233,18 @@ extension UnackedRing {
     ) {
         var run = OpenRun()
         if first < base && !older.isEmpty {
-            for index in olderIndex(of: first)..<olderIndex(of: end) where !older[index].item.isTaken {
+            for index in olderIndex(of: first)..<olderIndex(of: end) where !older[index].item.isAcknowledged {
                 let (tag, item) = older[index]
                 guard only == nil || item.source == only else { continue }
-                let source = noteTaken(item, tag: tag, isHeld)
+                let source = markAcknowledged(item, tag: tag, isHeld)
                 older[index].item.source = source
                 run.add(item, emit)
             }
         }
         for index in Int(max(first, base) - base)..<Int(max(end, base) - base) {
             let item = items[index]
-            guard !item.isTaken, only == nil || item.source == only else { continue }
-            let source = noteTaken(item, tag: base &+ UInt64(truncatingIfNeeded: index), isHeld)
+            guard !item.isAcknowledged, only == nil || item.source == only else { continue }
+            let source = markAcknowledged(item, tag: base &+ UInt64(truncatingIfNeeded: index), isHeld)
             items[index].source = source
             run.add(item, emit)
         }
@@ -255,7 +254,7 @@ extension UnackedRing {
 
     /// Counts an item as taken, and returns the new value of its source field.
     @inline(__always)
-    private mutating func noteTaken(_ item: Item, tag: UInt64, _ isHeld: Bool) -> UInt32 {
+    private mutating func markAcknowledged(_ item: Item, tag: UInt64, _ isHeld: Bool) -> UInt32 {
         if item.source != UnackedRing.expired { count -= 1 }
         guard isHeld else { return UnackedRing.gap }
         heldTags.append(tag)

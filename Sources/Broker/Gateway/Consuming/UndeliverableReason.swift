@@ -1,13 +1,12 @@
 import Logging
 import Messages
 
-/// Why a client cannot be given a message.
 enum UndeliverableReason {
-    /// The size of its properties in bytes, which exceeds `GatewayConnection.propertiesLimit`.
+    /// The properties have this size in bytes, which exceeds `GatewayConnection.propertiesLimit`.
     case tooLarge(Int)
-    /// Its size in bytes, which exceeds the consumer's limit.
+    /// The message has this size in bytes, which exceeds the consumer's limit.
     case exceedsSizeLimit(Int)
-    /// It was stored by a newer release, or is damaged.
+    /// The message was stored by a newer release, or is damaged.
     case unreadable(UnreadableMessage)
 
     func log(in queue: String, for connection: GatewayConnection, to logger: Logger) {

@@ -4,19 +4,19 @@ import QuorumQueue
 
 /// Messages that were assigned to a consumer whose client cannot read them.
 ///
-/// The queue treats them as unacknowledged deliveries, so the client still gets the messages behind them and nothing
-/// is lost. They are requeued from time to time, for a consumer that can read them.
+/// The queue treats them as unacknowledged deliveries, so the client still gets later messages and nothing is lost.
+/// They are requeued periodically, for a consumer that can read them.
 struct WithheldDeliveries {
     fileprivate static let delays = Interval.seconds(1)...Interval.seconds(4)
 
     fileprivate var numbers: [UInt64] = []
-    /// When they are requeued.
+    /// When the withheld messages are requeued.
     fileprivate var due = Instant.zero
-    /// How long the next ones are withheld.
+    /// How long the next messages are withheld.
     fileprivate var delay = WithheldDeliveries.delays.lowerBound
 
-    /// The sizes of the messages that were too large once they had been converted, by their fingerprints. A message
-    /// returns with a new delivery number, and must not be converted every time.
+    /// The converted sizes of oversized messages, by fingerprint. A requeued message returns with a new delivery
+    /// number, and should not be converted again.
     private var oversized: [UInt64: Int] = [:]
 
     var isEmpty: Bool { numbers.isEmpty }
@@ -26,15 +26,15 @@ struct WithheldDeliveries {
     func knownSize(of envelope: MessageView) -> Int? { oversized.isEmpty ? nil : oversized[envelope.fingerprint] }
 
     mutating func remember(size: Int, of envelope: MessageView) {
-        // Most of these have left the queue by now.
+        // Most of the cached messages have left the queue by now.
         if oversized.count >= max(256, 2 * numbers.count) { oversized = [:] }
         oversized[envelope.fingerprint] = size
     }
 }
 
 extension Subscription {
-    func withhold(_ number: UInt64, _ obstacle: UndeliverableReason) {
-        session?.logUndeliverable(obstacle, in: queue)
+    func withhold(_ number: UInt64, _ reason: UndeliverableReason) {
+        session?.logUndeliverable(reason, in: queue)
         if withheld.isEmpty { withheld.due = channel.gateway.now + withheld.delay }
         withheld.numbers.append(number)
         session?.setPrefetch(consumer, window) {}

@@ -6,25 +6,25 @@ struct BacklogFetch {
     /// The target queue that the batch is fetched for; nil for a scan.
     let target: GroupID?
     let startedAt: Instant
-    /// The letters that have not been routed yet.
+    /// The numbers of the dead letters that have not been routed yet.
     var numbers: Set<UInt64>
-    /// The number of the letter for each delivery number of a copy.
+    /// Maps the delivery number of each fetched copy to the number of its dead letter.
     var originals: [UInt64: UInt64] = [:]
     var copies: [UInt64: UnsettledDeadLetter] = [:]
     /// The sequence number of the last command that requests copies; nil once it is applied.
     var sequence: UInt64?
 }
 
-/// Decides which blocked letters are fetched next. Sources take turns, and so do the targets of each source.
+/// Decides which blocked dead letters are fetched next, round-robin over the sources and over each source's targets.
 final class BacklogFetcher {
     /// The most batches that are being read or stored at a time.
     private static let batchLimit = 4
     /// A fetch that takes longer no longer delays others, because its queue may have no leader.
     private static let timeout = Interval.seconds(1)
-    /// Stands for the scan in a source's rotation of targets.
-    private static let scanTurn = GroupID.topology
+    /// A placeholder for the `BacklogScan` in a source's round-robin of targets.
+    private static let scanKey = GroupID.topology
 
-    /// The sources with blocked letters; the one that fetched last is at the end.
+    /// The sources with blocked dead letters, least recently fetched first.
     private(set) var sources: [DeadLetterSource] = []
     private var isRunning = false
 
@@ -77,11 +77,11 @@ final class BacklogFetcher {
                 && publisher.outbox(for: target).demand(from: source) > 0
                 && publisher.isNext(numbers.lowest, of: source, for: target)
         }
-        if !source.backlog.scan.remaining.isEmpty { due[BacklogFetcher.scanTurn] = source.backlog.scan.remaining }
+        if !source.backlog.scan.remaining.isEmpty { due[BacklogFetcher.scanKey] = source.backlog.scan.remaining }
         guard let turn = due.keys.filter({ $0 > source.lastTurn }).min() ?? due.keys.min(), let numbers = due[turn]
         else { return nil }
         source.lastTurn = turn
-        guard turn != BacklogFetcher.scanTurn else { return (nil, source.backlog.batch(of: numbers)) }
+        guard turn != BacklogFetcher.scanKey else { return (nil, source.backlog.batch(of: numbers)) }
         return (turn, source.backlog.batch(of: numbers, limit: publisher.outbox(for: turn).demand(from: source)))
     }
 }

@@ -1,9 +1,9 @@
 import Primitives
 
-/// The progress of routing all blocked letters of a queue again after the topology has changed.
+/// Tracks the rerouting of all blocked dead letters of a queue after a topology change.
 ///
-/// Any blocked letter may match a queue that has gained a route. To preserve order, that queue gets no letter that the
-/// scan has not reached. Other queues do not wait for the scan.
+/// Any blocked dead letter may match a queue that has gained a route. To preserve order, that queue gets no dead letter
+/// that the scan has not reached. Other queues do not wait for the scan.
 struct BacklogScan {
     /// The queues that may have gained a route.
     enum Gain: Hashable {
@@ -13,25 +13,25 @@ struct BacklogScan {
 
     /// The shortest time between the starts of two scans.
     private static let interval = Interval.seconds(1)
-    /// Unless letters wait for the next scan, the pause after one is this multiple of its duration.
+    /// The pause after a scan is this multiple of its duration, unless dead letters are waiting for the next scan.
     private static let pauseFactor: UInt64 = 4
     /// Changes that seem unrelated cause a scan after this time, because MQTT subscriptions are routes too.
     private static let refreshInterval = Interval.seconds(300)
 
-    /// The oldest topology generation that was used to route a letter outside the rest of the current scan.
+    /// The oldest topology generation that routed a dead letter that is not in `remaining`.
     var routedIn = UInt64.max
-    /// The letters that the present scan has yet to route.
+    /// The dead letters that the current scan has not routed yet.
     private(set) var remaining = RangeSet<UInt64>()
     private var startedAt: Instant?
     private var earliestStart = Instant.zero
     private var nextRefresh: Instant?
     private var pauseEnd = Instant.zero
 
-    /// The gains from before the start of the present scan, and those since.
+    /// The route gains from before the current scan started, and those since then.
     private var current: Set<Gain> = []
     private var upcoming: Set<Gain> = []
-    /// The gains that recurred during the last scan. They are not postponed again, or a queue whose bindings change all
-    /// the time would never get a letter.
+    /// The route gains that recurred during the last scan. They are not postponed again, or a queue whose bindings keep
+    /// changing would never get a dead letter.
     private var overdue: Set<Gain> = []
 
     mutating func note(_ gain: Gain) { upcoming.insert(gain) }
@@ -50,8 +50,8 @@ struct BacklogScan {
     /// Ends a scan that is complete, and starts one that is due.
     ///
     /// - Parameters:
-    ///   - targets: the queues for which letters wait.
-    ///   - isOutdated: the route of a letter may have changed.
+    ///   - targets: the queues that dead letters are waiting for.
+    ///   - isOutdated: the route of a dead letter may have changed.
     mutating func advance(
         over letters: RangeSet<UInt64>, targets: some Sequence<GroupID>, isOutdated: Bool, generation: UInt64,
         now: Instant

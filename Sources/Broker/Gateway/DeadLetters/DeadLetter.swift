@@ -5,7 +5,6 @@ import QuorumQueue
 
 /// A message that is sent to a dead-letter exchange, with the same death headers as in RabbitMQ.
 struct DeadLetter {
-    /// The name of the queue that dead-letters the message.
     var queue: String
     var reason: DeathReason
     /// Seconds since 1970.
@@ -47,7 +46,7 @@ struct DeadLetter {
         ownDeaths = isMarked ? min(envelope.deaths, deaths.count) : deaths.count
         record(exchange: String(decoding: envelope.exchange, as: UTF8.self))
         guard let history else { return }
-        // The history does not include the delivery that ended in the rejection.
+        // The delivery counts do not include the delivery that was rejected.
         let last: Int64 = reason == .rejected ? 1 : 0
         for (name, count) in envelope.countHeaders(history, adding: last) { set(name.description, .int64(count)) }
     }
@@ -60,7 +59,7 @@ struct DeadLetter {
         return writer.take()
     }
 
-    /// The properties by which exchanges route the letter made from `envelope`.
+    /// The properties that exchanges route this dead letter by.
     func routingProperties(of envelope: MessageView) -> BasicProperties {
         guard envelope.format != .amqp091, var converted = envelope.routingProperties else { return properties }
         var headers = converted.headers ?? FieldTable()
@@ -124,7 +123,7 @@ struct DeadLetter {
 }
 
 extension DeathReason {
-    /// Whether a consumer had the message before.
+    /// Whether the reason implies that a consumer received the message.
     fileprivate var isByConsumers: Bool {
         switch self {
         case .rejected, .deliveryLimit: true
@@ -140,7 +139,6 @@ extension FieldValue {
         return values.compactMap(\.longString)
     }
 
-    /// Whether this value is an `x-death` entry for `queue`.
     func isDeath(in queue: String) -> Bool {
         table?["queue"]?.text?.utf8.elementsEqual(queue.utf8) ?? false
     }

@@ -1,37 +1,37 @@
 import Primitives
 
-/// The blocked dead letters of one queue: which targets they wait for, and which targets have them already.
+/// The blocked dead letters of one queue: which targets they wait for, and which targets have stored them.
 ///
-/// It stores only ranges of delivery numbers, which are in the order of the letters. The bodies stay in the log.
+/// It stores only ranges of delivery numbers, which are in dead-lettering order. The bodies stay in the log.
 struct DeadLetterBacklog {
-    /// The most bytes that are fetched at a time, unless one letter is larger.
+    /// The most bytes that are fetched at a time, unless a single dead letter is larger.
     static let fetchBytes = 8 << 20
-    /// Smaller letters count as this size, so that their sizes need not be stored.
+    /// Smaller dead letters count as this size, so that their sizes need not be stored.
     static let smallSize = 16 << 10
     private static let keyLimit = 1_024
 
-    /// A letter stays here from the moment it is first blocked until it is settled.
+    /// A dead letter stays in this set from when it is first blocked until it is settled.
     private(set) var numbers = RangeSet<UInt64>()
     private(set) var count = 0
     private(set) var bodyBytes = 0
-    /// The letters that each target is to get, besides those in its outbox. No set is empty.
+    /// The dead letters that wait for each target, excluding those in its outbox. No set is empty.
     private(set) var waiting: [GroupID: RangeSet<UInt64>] = [:]
     private var stored: [GroupID: RangeSet<UInt64>] = [:]
     private var largeSizes: [UInt64: Int] = [:]
     var scan = BacklogScan()
 
-    /// For diagnosis: the queue that last blocked a letter and has stored none since.
+    /// For diagnostics: the queue that last blocked a dead letter and has stored none since.
     var lastBlockingQueue: GroupID?
-    /// For diagnosis: a letter without a route.
+    /// For diagnostics: one dead letter that has no route.
     private(set) var unroutable: (number: UInt64, key: String)?
-    /// The routing keys of the letters that had no route; nil if they are too many.
+    /// The routing keys of the unroutable dead letters; nil if there are more than `keyLimit`.
     private(set) var unroutableKeys: Set<Bytes>? = []
-    /// A letter was larger than the byte limit of its target.
+    /// Whether a dead letter was larger than its target's `max-length-bytes`.
     var hasOversizedLetter = false
 
     var isEmpty: Bool { count == 0 }
 
-    /// The queue for which the oldest letter waits.
+    /// The queue that the oldest dead letter waits for.
     var blockingQueue: GroupID? {
         waiting.min { ($0.value.lowest, $0.key) < ($1.value.lowest, $1.key) }?.key ?? lastBlockingQueue
     }
@@ -46,9 +46,9 @@ struct DeadLetterBacklog {
         if letter.message.count > DeadLetterBacklog.smallSize { largeSizes[number] = letter.message.count }
     }
 
-    /// Removes a letter that is settled or recalled.
+    /// Removes a dead letter that was settled, or that its queue has recalled.
     ///
-    /// - Parameter bodyLength: nil if it is unknown, and then counts as the mean.
+    /// - Parameter bodyLength: nil if it is unknown; the mean length is then used.
     mutating func remove(_ number: UInt64, bodyLength: @autoclosure () -> Int?) {
         guard numbers.contains(number) else { return }
         bodyBytes = max(0, bodyBytes - (bodyLength() ?? bodyBytes / count))
@@ -75,20 +75,20 @@ struct DeadLetterBacklog {
         if unroutableKeys?.count ?? 0 > DeadLetterBacklog.keyLimit { unroutableKeys = nil }
     }
 
-    /// Forgets the route of a letter that is being routed again.
+    /// Forgets the route of a dead letter that is being routed again.
     mutating func clearRoute(of number: UInt64) {
         for target in targets(of: number) { waiting.remove(number, at: target) }
         if unroutable?.number == number { unroutable = nil }
         scan.pass(number)
     }
 
-    /// The queues that the letter waits for, in no order.
+    /// The queues that the dead letter waits for, unordered.
     func targets(of number: UInt64) -> [GroupID] { numbers.contains(number) ? waiting.keys(with: number) : [] }
 
-    /// The queues that have stored the letter, in no particular order.
+    /// The queues that have stored the dead letter, unordered.
     func storingQueues(of number: UInt64) -> [GroupID] { stored.keys(with: number) }
 
-    /// Whether no earlier letter waits for the target, or may turn out to do so.
+    /// Whether no earlier dead letter waits for the target, or could do so after the scan.
     func isNext(_ number: UInt64, for target: GroupID) -> Bool {
         number <= waiting[target]?.lowest ?? .max && scan.allows(number, to: target)
     }

@@ -3,28 +3,27 @@ import Primitives
 import QuorumQueue
 import Topology
 
-/// The routed dead letters for one target queue. It sends them in order, and only as fast as the queue takes them.
+/// The routed dead letters for one target queue. They are sent in order, and only as fast as the queue stores them.
 ///
-/// After a refusal it waits and then offers a single letter. Each letter that the queue stores lets one more be in
-/// flight. A full queue therefore costs one log entry a second, however many letters wait for it.
+/// After a refusal, the outbox backs off and then sends a single dead letter. Each stored dead letter widens the window
+/// by one. A full queue therefore costs one log entry per second, however many dead letters wait for it.
 ///
-/// While the queue is full or does not answer, its letters wait in the backlogs of their sources instead of here.
+/// While the queue is full or unresponsive, its dead letters wait in the backlogs of their sources.
 final class DeadLetterOutbox {
     private struct Item {
         let letter: DeadLetterID
-        /// The letter's trace, unless it was routed before.
+        /// The dead letter's trace name; nil if it was routed before.
         var trace: String?
-        /// Its share of `fetchedBytes`.
+        /// The item's contribution to `fetchedBytes`.
         let weight: Int
     }
 
-    /// The most letters in flight.
     private static let windowLimit = 1_024
     /// The wait after a refusal doubles within this range.
     private static let backoff = Interval.milliseconds(50)...Interval.milliseconds(950)
     /// A queue that has not answered for this long is treated as unavailable.
     private static let stallTimeout = Interval.seconds(1)
-    /// The most `stalledBytes` of all outboxes.
+    /// The limit on the sum of `stalledBytes` over all outboxes.
     private static let stalledLimit = 16 << 20
 
     private let group: GroupID
@@ -33,19 +32,19 @@ final class DeadLetterOutbox {
 
     private var waiting = Ring<Item>()
     private var inFlight = Ring<Item>()
-    /// A letter was refused or the queue is unavailable. Nothing is sent until all letters in flight are answered.
+    /// Set after a refusal or a stall. Nothing is sent until all dead letters in flight are answered.
     private var isHalted = false
-    /// The letters in flight have not been answered for `stallTimeout`.
+    /// Whether the dead letters in flight have been unanswered for `stallTimeout`.
     private var isStalled = false
-    /// The size of the letters here that come from a backlog, which no prefetch limits.
+    /// The size of this outbox's dead letters that were fetched from a backlog. No prefetch limit covers them.
     private var fetchedBytes = 0
-    /// The size of the unanswered letters that were exempted from the limits of their sources.
+    /// The size of the unanswered dead letters that no longer count towards their sources' limits.
     private var stalledBytes = 0 { didSet { publisher.stalledBytes += stalledBytes - oldValue } }
     private var window = DeadLetterOutbox.windowLimit
     private var backoff = DeadLetterOutbox.backoff.lowerBound
     /// Nothing is sent before this time.
-    private var nextOffer = Instant.zero
-    /// The time of the last answer, or at which a letter was sent while none was in flight.
+    private var nextAttempt = Instant.zero
+    /// The time of the last answer, or of the last send while nothing was in flight.
     private var lastUse: Instant
 
     init(_ group: GroupID, publisher: DeadLetterPublisher) {
@@ -57,26 +56,26 @@ final class DeadLetterOutbox {
     /// Dead letters wait while a node that stores only the target has an alarm. That alarm does not block the source's
     /// publishers, so their dead letters would keep filling the node.
     private func isOpen(to source: DeadLetterSource) -> Bool {
-        !isHalted && gateway.now >= nextOffer
+        !isHalted && gateway.now >= nextAttempt
             && gateway.queueAlarms.scoped(of: group, from: source.handle.group).isEmpty
     }
 
-    /// How many blocked letters are worth fetching now.
+    /// The number of blocked dead letters to fetch now.
     func demand(from source: DeadLetterSource) -> Int {
         guard isOpen(to: source), fetchedBytes == 0 else { return 0 }
-        // While unanswered letters take up memory, none are fetched for a queue that would not answer either.
+        // While stalled dead letters use memory, fetch none for a queue that has no reachable leader.
         return publisher.stalledBytes == 0 || publisher.targets.target(group, gateway).hasReachableLeader ? window : 0
     }
 
-    /// Whether the queue is storing letters from a backlog.
+    /// Whether the queue is storing dead letters from a backlog.
     var isDraining: Bool { fetchedBytes > 0 && !isStalled }
 
-    /// Whether it has been empty for so long that its backoff may be forgotten.
+    /// Whether the outbox has been empty for so long that its backoff can be discarded.
     func isIdle(_ now: Instant) -> Bool {
         waiting.isEmpty && inFlight.isEmpty && now - lastUse >= PublishTargets.idleLimit
     }
 
-    /// Adds a letter. The publisher gets exactly one answer for it, unless the letter's source ends.
+    /// Adds a dead letter. The publisher gets exactly one answer for it, unless its source ends.
     func add(_ letter: DeadLetterID, size: Int, isFetched: Bool, trace: String?) {
         guard isOpen(to: letter.source), !isFetched || fetchedBytes < DeadLetterBacklog.fetchBytes else {
             return publisher.postpone(letter, for: group)
@@ -92,7 +91,7 @@ final class DeadLetterOutbox {
         lastUse = gateway.now
         isStalled = true
         halt()
-        // Sent letters cannot be recalled. If memory allows, mark them blocked so that they delay no other target.
+        // Sent dead letters cannot be withdrawn. If memory allows, mark them blocked so they delay no other target.
         let size = (0..<inFlight.count).reduce(0) { $0 + (inFlight[$1].letter.unsettled?.message.count ?? 0) }
         let others = publisher.stalledBytes - stalledBytes
         guard others == 0 || others + size <= DeadLetterOutbox.stalledLimit else { return }
@@ -104,14 +103,13 @@ final class DeadLetterOutbox {
         }
     }
 
-    /// Sends as many letters as the window and the queue's client allow.
     private func send() {
         while inFlight.count < window, let item = waiting.first {
             guard gateway.node.topology.queue(group: group) != nil else { return halt() }
             let target = publisher.targets.target(group, gateway)
-            // One letter may always be in flight, so that busy publishers cannot starve the dead letters.
+            // One dead letter may always be in flight, so that busy publishers cannot starve dead-lettering.
             if !inFlight.isEmpty && (target.isBlocked || !target.hasReachableLeader) { return }
-            // A letter that is sent now could overtake the refused one.
+            // A dead letter that is sent now could overtake the refused one.
             if target.hasUnreportedRefusal { return }
             waiting.popFirst()
             send(item, to: target)
@@ -127,14 +125,14 @@ final class DeadLetterOutbox {
         options.isDeadLetter = gateway.node.topology.isEnabled(.queueBacklogBytes)
         var floor: DeadLetterFloor?
         if let id = routed.publishingID {
-            // A target would shorten its record of the publisher as it does for a source of dead letters.
+            // With `isDeadLetter`, the target would trim its deduplication state for this publisher.
             (options.publishingID, options.isDeadLetter) = (id, false)
         } else if var number = letter.identity {
             if gateway.planted(.renumbersLetters) { number &+= item.letter.source.session.number << 20 }
             options.publishingID = PublishingID(publisher: item.letter.source.publisherID, number: number)
             floor = item.letter.source.floor.latest
         }
-        // A message that has waited elsewhere must not replace a newer job.
+        // A message from the delay queue must not replace a newer job with the same key.
         let checksKey = !routed.isDeadLetter && !gateway.node.topology.replacesJobs(in: group)
         let size = routed.bodyLength
         let isSent = routed.withParts(of: letter.message) { head, body in
@@ -183,7 +181,7 @@ final class DeadLetterOutbox {
         halt()
     }
 
-    /// Returns the unsent letters to their sources.
+    /// Returns the unsent dead letters to their sources' backlogs.
     private func halt() {
         isHalted = !inFlight.isEmpty
         while let item = waiting.popFirst() {
@@ -192,14 +190,14 @@ final class DeadLetterOutbox {
         }
     }
 
-    /// Every offer writes the letter to the queue's log, so the longest wait grows with the letter's size.
+    /// Every attempt writes the dead letter to the queue's log, so the maximum backoff grows with its size.
     private func backOff(size: Int) {
-        nextOffer = gateway.now + backoff
+        nextAttempt = gateway.now + backoff
         let longest = DeadLetterOutbox.backoff.upperBound.nanoseconds * UInt64(min(max(size >> 20, 1), 8))
         backoff = min(backoff + backoff, Interval(nanoseconds: longest))
     }
 
-    /// A letter that is larger than the queue's byte limit must not block those behind it.
+    /// A dead letter that exceeds the queue's byte limit must not block later ones.
     private func canEverFit(_ size: Int) -> Bool {
         guard let record = gateway.node.topology.queue(group: group),
             case .int(let limit)? = gateway.effectiveArguments(of: record)["max-length-bytes"]

@@ -8,22 +8,22 @@ import QuorumQueue
 import Topology
 
 /// Publishes the dead letters of the queues that this node leads. It receives them as a special consumer, and settles
-/// each once all target queues have stored it. A letter that is sent again after a failover has the same number,
-/// so its targets drop it. A letter that only some targets have stored is retried for the others.
+/// each once all target queues have stored it. A dead letter that is resent after a failover has the same number, so
+/// its targets drop the duplicate. If only some targets have stored it, it is retried for the others.
 final class DeadLetterPublisher {
     /// How often idle sources and targets are ended.
     private static let sweepInterval = Interval.seconds(1)
-    /// The number of letters that are routed before yielding the event loop for `routingBreak`.
-    private static let routingTurn = 1_024
-    private static let routingBreak = Interval.milliseconds(1)
-    /// The bytes of letters from all queues at which every source that holds some is paused.
+    /// The number of dead letters that are routed before yielding the event loop for `routingPause`.
+    private static let routingBatchSize = 1_024
+    private static let routingPause = Interval.milliseconds(1)
+    /// When all sources together hold this many bytes, every source that holds a dead letter is paused.
     private static let byteLimit = 32 << 20
-    /// The minimum interval between log messages about cycles, and between those about unreadable letters.
+    /// The minimum interval between warnings about cycles, and between errors about unreadable dead letters.
     private static let warningInterval = Interval.seconds(10)
     /// A queue that requests a consumer this long after its last delivery has dropped the existing one.
-    private static let timeout = Interval.milliseconds(500)
+    private static let staleTimeout = Interval.milliseconds(500)
 
-    /// A placeholder for the topic bridge among a letter's target queues.
+    /// A placeholder for the topic bridge among a dead letter's target queues.
     static let bridge = GroupID.topology
 
     unowned let gateway: GatewayLoop
@@ -40,10 +40,10 @@ final class DeadLetterPublisher {
     private var bridgedBytes = 0
     /// The last topology generation whose changes were passed to the backlogs.
     private var notedGeneration: UInt64 = 0
-    /// The sources with letters to route, in turn.
+    /// The sources with dead letters to route, in round-robin order.
     private var busy = Ring<DeadLetterSource>()
-    /// Letters that may be routed before the next break; 0 during a break.
-    private var allowance = DeadLetterPublisher.routingTurn
+    /// The number of dead letters that may be routed before the next break; 0 during a break.
+    private var allowance = DeadLetterPublisher.routingBatchSize
     private var isRouting = false
     private var lastSweep = Instant.zero
     private var nextCycleWarning = Instant.zero
@@ -55,12 +55,12 @@ final class DeadLetterPublisher {
     func serve(_ group: GroupID) {
         if let known = sources[group] {
             // The queue requests a consumer although this node has one. Replace that consumer if it is stale.
-            guard gateway.now - known.lastUse >= DeadLetterPublisher.timeout else { return }
+            guard gateway.now - known.lastUse >= DeadLetterPublisher.staleTimeout else { return }
             end(known)
         }
         let handle = gateway.queues.handle(for: group)
         let source = handle.open { DeadLetterSource(handle: handle, session: $0, now: gateway.now) }
-        // The answer precedes the first letter.
+        // Read the floor first, so that it arrives before the first dead letter.
         source.floor.readIfDue(from: handle, in: source.session)
         let options = ConsumerOptions(
             prefetch: DeadLetterSource.minPrefetch, tag: "dead letters", takesDeadLetters: true)
@@ -85,7 +85,7 @@ final class DeadLetterPublisher {
 
     // MARK: Routing
 
-    /// Routes a source's queued letters, immediately or after the current `routingBreak`.
+    /// Routes a source's queued dead letters, immediately or after the current `routingPause`.
     func enlist(_ source: DeadLetterSource) {
         guard !source.isListed, !source.unrouted.isEmpty || !source.synced.isEmpty else { return }
         source.isListed = true
@@ -119,15 +119,15 @@ final class DeadLetterPublisher {
 
     private func yieldTurn() {
         if let source = busy.popFirst() { busy.append(source) }
-        gateway.node.schedule(after: DeadLetterPublisher.routingBreak) { [weak self] in
-            self?.allowance = DeadLetterPublisher.routingTurn
+        gateway.node.schedule(after: DeadLetterPublisher.routingPause) { [weak self] in
+            self?.allowance = DeadLetterPublisher.routingBatchSize
             self?.routeSome()
         }
     }
 
-    /// Publishes a letter to the target queues that have not stored it yet.
+    /// Publishes a dead letter to the target queues that have not stored it yet.
     ///
-    /// - Parameter isSynced: whether a metadata check has succeeded since the letter arrived.
+    /// - Parameter isSynced: whether a metadata check has succeeded since the dead letter arrived.
     private func publish(_ id: DeadLetterID, isSynced: Bool) {
         let source = id.source
         guard let known = id.unsettled else { return }
@@ -196,7 +196,7 @@ final class DeadLetterPublisher {
         }
     }
 
-    /// - Parameter keys: nil unless the letter has to stay in its queue if it turns out to have no target at all.
+    /// - Parameter keys: the routing keys if an unroutable dead letter must stay in its queue; otherwise nil.
     private func publishToBridge(
         _ id: DeadLetterID, _ message: Bytes, in vhost: String, isFetched: Bool, keys: [Bytes]?
     ) {
@@ -211,10 +211,10 @@ final class DeadLetterPublisher {
             bridgedBytes -= size
             switch outcome {
             case .refused(.unavailable): if id.unsettled != nil { publishAfterSync(id) }
-            // Repeating a letter that a full session has refused would repeat it for all other subscribers too.
+            // Retrying after a full MQTT session's refusal would duplicate the message for all other subscribers.
             case .stored, .refused: return stored(id, by: DeadLetterPublisher.bridge)
             case .unroutable:
-                // The letter's target queues may have been deleted since it was routed.
+                // The dead letter's target queues may have been deleted since it was routed.
                 guard let keys, let letter = id.unsettled, letter.storedIn.isEmpty, letter.pending.count == 1,
                     !letter.isIncomplete, source.backlog.targets(of: id.number).isEmpty
                 else { break }
@@ -229,7 +229,7 @@ final class DeadLetterPublisher {
         }
     }
 
-    /// Whether a letter can go to a queue without overtaking a blocked one.
+    /// Whether a dead letter can go to a queue without overtaking a blocked one.
     func isNext(_ number: UInt64, of source: DeadLetterSource, for queue: GroupID) -> Bool {
         // The topology may change shortly before the changes are announced.
         source.backlog.isEmpty
@@ -253,7 +253,7 @@ final class DeadLetterPublisher {
         return outbox
     }
 
-    /// Routes a letter again after a metadata check, because the local metadata may lack a route.
+    /// Routes a dead letter again after a metadata check, because the local metadata may lack a route.
     private func publishAfterSync(_ letter: DeadLetterID) {
         let source = letter.source
         source.letters[letter.number]?.open += 1
@@ -261,7 +261,7 @@ final class DeadLetterPublisher {
         if source.awaitingSync.count == 1 { syncMetadata(of: source) }
     }
 
-    /// Runs a metadata check for the letters waiting so far. Only one runs at a time, as answers can be reordered.
+    /// Runs a metadata check for the waiting dead letters. Only one runs at a time, because answers can be reordered.
     private func syncMetadata(of source: DeadLetterSource) {
         let asked = source.awaitingSync
         gateway.confirmMetadata { [self] isKnown in
@@ -281,7 +281,7 @@ final class DeadLetterPublisher {
         }
     }
 
-    /// Leaves an unreadable letter in its queue, because a node with a newer release may be able to read it.
+    /// Leaves an unreadable dead letter in its queue, because a node with a newer release may be able to read it.
     private func keepUnreadable(_ letter: DeadLetterID, in queue: QueueRecord) {
         noteIncomplete(letter)
         guard gateway.now >= nextUnreadableWarning else { return }
@@ -307,7 +307,7 @@ final class DeadLetterPublisher {
 
     // MARK: Answers
 
-    /// Records a target's answer, or the end of routing. After the last one, the letter is settled or blocked.
+    /// Records a target's answer, or the end of routing. After the last answer, the dead letter is settled or blocked.
     private func answered(_ letter: DeadLetterID, by queue: GroupID? = nil) {
         let source = letter.source
         guard var known = letter.unsettled else { return }
@@ -338,16 +338,16 @@ final class DeadLetterPublisher {
         answered(letter, by: queue)
     }
 
-    /// A queue cannot take the letter now. It is fetched again when the queue's outbox has room.
+    /// Blocks a dead letter that `queue` cannot take now. It is fetched again when that queue's outbox has room.
     func postpone(_ letter: DeadLetterID, for queue: GroupID) {
         guard let known = letter.unsettled else { return }
-        // Its bytes count until its other queues have answered, or their outboxes would be unbounded.
+        // Its bytes stay counted until its other targets have answered, or their outboxes would be unbounded.
         letter.source.backlog.wait(letter.number, for: queue, known)
         fetcher.add(letter.source)
         answered(letter, by: queue)
     }
 
-    /// A queue cannot take the letter unless the topology changes.
+    /// Blocks a dead letter that `queue` cannot take until the topology changes.
     func rejected(_ letter: DeadLetterID, by queue: GroupID) {
         letter.source.letters[letter.number]?.isIncomplete = true
         letter.source.backlog.lastBlockingQueue = queue
@@ -357,7 +357,7 @@ final class DeadLetterPublisher {
 
     private func noteIncomplete(_ letter: DeadLetterID) { letter.source.noteRouted(letter.number, isIncomplete: true) }
 
-    /// The letter may be for any queue, so later letters wait until the next scan has routed it.
+    /// The dead letter may match any queue, so later dead letters wait until the next scan has routed it.
     private func noteUnknownRoute(_ letter: DeadLetterID) {
         noteIncomplete(letter)
         letter.source.backlog.scan.note(.anyQueue)
@@ -365,7 +365,7 @@ final class DeadLetterPublisher {
 
     // MARK: Time
 
-    /// Retries blocked letters, and releases idle sources, outboxes and targets.
+    /// Retries blocked dead letters, and releases idle sources, outboxes and targets.
     func tick(now: Instant) {
         guard !sources.isEmpty || !outboxes.isEmpty || !targets.isEmpty || !fetcher.sources.isEmpty else { return }
         notedGeneration = gateway.node.topology.generation
@@ -386,7 +386,7 @@ final class DeadLetterPublisher {
         targets.endIdle(now: now)
     }
 
-    /// Stops consuming the dead letters of a queue. Unsettled letters stay in that queue.
+    /// Stops consuming the dead letters of a queue. Unsettled dead letters stay in that queue.
     func end(_ source: DeadLetterSource) {
         if isCurrent(source) { sources[source.handle.group] = nil }
         source.removeAll()

@@ -4,12 +4,12 @@ import Topology
 /// Decides which changes of the topology can affect the blocked dead letters of a queue.
 struct DeadLetterRoutes {
     /// What the routes depend on, besides bindings and target queues.
-    private struct Basis: Equatable {
+    private struct Inputs: Equatable {
         var vhost = ""
         var arguments: [TopologyValue?] = []
-        /// The exchanges that a letter can reach, each with the alternate exchanges that it names.
+        /// The exchanges that a dead letter can reach, each with its alternate exchanges.
         var exchanges: [Bytes: [String]] = [:]
-        /// When this changes, a scan drops the bodies of blocked letters from memory.
+        /// When this changes, a scan drops the bodies of blocked dead letters from memory.
         let canReread: Bool
 
         init(of group: GroupID, in topology: Topology) {
@@ -28,48 +28,48 @@ struct DeadLetterRoutes {
     }
 
     private let group: GroupID
-    private var basis: Basis
-    /// A letter that was routed before this generation of the topology may have another route now.
+    private var inputs: Inputs
+    /// A dead letter that was routed before this topology generation may now have a different route.
     private(set) var changedIn: UInt64
 
     init(of group: GroupID, in topology: Topology) {
         self.group = group
-        basis = Basis(of: group, in: topology)
+        inputs = Inputs(of: group, in: topology)
         changedIn = topology.generation
     }
 
     /// Tells the backlog's scan which queues may have gained a route.
     mutating func note(_ changes: [TopologyChange], in topology: Topology, backlog: inout DeadLetterBacklog) {
-        var mayChangeBasis = basis.arguments.isEmpty || !basis.canReread && topology.isEnabled(.orderedRetries)
+        var mayChangeInputs = inputs.arguments.isEmpty || !inputs.canReread && topology.isEnabled(.orderedRetries)
         var mayLoseRoute = false
         var gains: [BacklogScan.Gain] = []
         for change in changes {
             switch change {
-            case .queueCreated(let queue) where basis.reaches("", in: queue.vhost):
+            case .queueCreated(let queue) where inputs.reaches("", in: queue.vhost):
                 if backlog.unroutableKeys?.contains(Bytes(queue.name)) ?? true { gains.append(.queue(queue.group)) }
-            case .bindingCreated(let binding) where basis.reaches(binding.source, in: binding.vhost):
+            case .bindingCreated(let binding) where inputs.reaches(binding.source, in: binding.vhost):
                 if case .queue(let name) = binding.destination {
                     if let queue = topology.queue(name, vhost: binding.vhost) { gains.append(.queue(queue.group)) }
                 } else {
                     gains.append(.anyQueue)
                 }
-            case .bindingDeleted(let binding) where basis.reaches(binding.source, in: binding.vhost):
+            case .bindingDeleted(let binding) where inputs.reaches(binding.source, in: binding.vhost):
                 if change.mayAddRoute(in: topology) { gains.append(.anyQueue) } else { mayLoseRoute = true }
             case .exchangeCreated(let exchange), .exchangeDeleted(let exchange):
-                if basis.reaches(exchange.name, in: exchange.vhost) { mayChangeBasis = true }
+                if inputs.reaches(exchange.name, in: exchange.vhost) { mayChangeInputs = true }
             case .policySet(let policy), .policyCleared(let policy):
-                if policy.vhost == basis.vhost { mayChangeBasis = true }
+                if policy.vhost == inputs.vhost { mayChangeInputs = true }
             case .queueDeleted: if backlog.hasOversizedLetter { mayLoseRoute = true }
             case .replaced: gains.append(.anyQueue)
             default: break
             }
         }
-        if mayChangeBasis || gains.contains(.anyQueue) {
-            let current = Basis(of: group, in: topology)
-            if current != basis { gains.append(.anyQueue) }
-            basis = current
+        if mayChangeInputs || gains.contains(.anyQueue) {
+            let current = Inputs(of: group, in: topology)
+            if current != inputs { gains.append(.anyQueue) }
+            inputs = current
         }
-        let mayFitNow = mayChangeBasis && backlog.hasOversizedLetter
+        let mayFitNow = mayChangeInputs && backlog.hasOversizedLetter
         if mayLoseRoute || mayFitNow || !gains.isEmpty { changedIn = topology.generation }
         for gain in gains where !backlog.isEmpty { backlog.scan.note(gain) }
     }

@@ -3,38 +3,36 @@ import QueueClient
 import QuorumQueue
 import Topology
 
-/// A queue whose dead letters are published.
+/// The state of consuming one queue's dead letters, for the `DeadLetterPublisher`.
 final class DeadLetterSource {
-    /// The number of the consumer in its session.
     static let consumer: UInt32 = 1
-    /// The minimum prefetch count. It also applies until the size of the letters is known.
+    /// The minimum prefetch count. It also applies until the size of the dead letters is known.
     static let minPrefetch: UInt32 = 8
-    /// The target size in bytes of one queue's letters in flight.
     private static let targetBytesInFlight = 16 << 20
     /// The bytes at which deliveries are paused. The leader may send as much again before it sees the pause.
     private static let pauseBytes = targetBytesInFlight / 2
 
     let handle: QueueHandle
     let session: SessionID
-    /// The letters in memory, by number. A blocked letter is here only while it is being routed or sent.
+    /// The dead letters in memory, by number. A blocked one is here only while it is being routed or sent.
     var letters: [UInt64: UnsettledDeadLetter] = [:]
     /// The size of the `letters` that have `usesWindow` set.
     private(set) var bytes = 0 { didSet { publisher.bytes += bytes - oldValue } }
-    /// The size of the fetched letters that the topic bridge has not answered. No fetch starts while there are any.
+    /// The size of the fetched dead letters that the topic bridge has not answered. No fetch starts until it is 0.
     var bridgedBytes = 0
-    /// Letters that are to be routed, in order.
+    /// The dead letters to route, in order.
     var unrouted = Ring<UInt64>()
-    /// Letters whose metadata check has succeeded. They are routed before `unrouted`.
+    /// Dead letters whose metadata check has succeeded. They are routed before `unrouted`.
     var synced = Ring<UInt64>()
-    /// Whether the publisher has it among the sources with letters to route.
+    /// Whether the publisher lists this source as having dead letters to route.
     var isListed = false
-    /// Letters that wait for a metadata check, in order.
+    /// Dead letters that wait for a metadata check, in order.
     var awaitingSync: [UInt64] = []
-    /// The delivery numbers of unsettled traced letters, by trace ID, so that a retry is not traced again.
+    /// The delivery numbers of unsettled traced dead letters, by trace name, so that a retry is not traced again.
     private var traces: [String: UInt64] = [:]
     var lastUse: Instant
     private var prefetch = DeadLetterSource.minPrefetch
-    /// The size in bytes of the largest letter so far.
+    /// The size in bytes of the largest dead letter so far.
     private var largest = 1
     private var isPaused = false
 
@@ -51,13 +49,13 @@ final class DeadLetterSource {
     /// Whether the `BacklogFetcher` lists this source. `lastTurn` is the target of the source's last fetch.
     var isAtFetcher = false
     var lastTurn = GroupID.topology
-    /// What to add to the numbers of each consumer's next delivery to get the letters' identities.
+    /// For each consumer, the offset that converts the numbers of its next delivery to `UnsettledDeadLetter.identity`.
     private var identityOffsets: [UInt32: UInt64] = [:]
     var floor = FloorReader()
-    /// The number of the last delivery, and the later ones that were recalled on their way here.
+    /// The number of the last delivery, and later numbers that the queue recalled before they arrived.
     private var lastReceived: UInt64 = 0
     private var recalledEarly: Set<UInt64> = []
-    /// Names the queue to the targets of its letters. It is read once the metadata has the queue.
+    /// The ID under which targets deduplicate these dead letters. It is read once the metadata has the queue.
     private(set) lazy var publisherID: UInt64 = {
         let created = handle.gateway.node.topology.queue(group: handle.group)?.createdAt ?? .zero
         return Bytes("dead letters of \(handle.group.rawValue) \(created.milliseconds)").withUnsafeBytes {
@@ -85,7 +83,7 @@ final class DeadLetterSource {
         unrouted.append(number)
     }
 
-    /// Adjusts the prefetch count to the number of letters of the largest size that fit into `targetBytesInFlight`.
+    /// Sets the prefetch count to the number of largest-size dead letters that fit into `targetBytesInFlight`.
     func adaptPrefetch(to size: Int) {
         largest = max(largest, size)
         let fitting = UInt32(clamping: DeadLetterSource.targetBytesInFlight / largest)
@@ -96,9 +94,9 @@ final class DeadLetterSource {
         handle.markDirty()
     }
 
-    /// Pauses or continues the deliveries. The prefetch alone cannot bound memory, because letters are assigned before
-    /// their size is known here.
-    /// - Parameter isNodeFull: all sources together hold too much. One that holds nothing still gets its next letters.
+    /// Pauses or resumes the deliveries. The prefetch alone cannot bound memory, because dead letters are assigned
+    /// before their size is known here.
+    /// - Parameter isNodeFull: all sources together hold too much. A source that holds nothing is not paused.
     func regulate(isNodeFull: Bool) {
         let limit = isPaused ? DeadLetterSource.pauseBytes / 2 : DeadLetterSource.pauseBytes
         let isFull = bytes >= limit || isNodeFull && bytes > 0
@@ -129,7 +127,7 @@ final class DeadLetterSource {
         if !traces.isEmpty { traces = traces.filter { $0.value != number } }
     }
 
-    /// Forgets all letters. Their queue still has them.
+    /// Forgets all dead letters. Their queue still has them.
     func removeAll() {
         letters = [:]
         bytes = 0
@@ -142,10 +140,10 @@ final class DeadLetterSource {
 
     // MARK: Blocked letters
 
-    /// Until all nodes can send a letter again, blocked letters stay in memory and count against the prefetch.
+    /// Whether all nodes can resend a dead letter. If not, blocked ones stay in memory and count against the prefetch.
     private var canReread: Bool { handle.gateway.node.topology.isEnabled(.orderedRetries) }
 
-    /// Adds a letter to the backlog, and drops it from memory unless it is being routed or sent.
+    /// Adds a dead letter to the backlog, and drops it from memory unless it is being routed or sent.
     func block(_ number: UInt64) {
         guard let letter = letters[number] else { return }
         backlog.insert(number, letter)
@@ -156,7 +154,7 @@ final class DeadLetterSource {
         publisher.regulate(self)
     }
 
-    /// Tells the queue about a change of the backlog, so that it delivers further letters in place of blocked ones.
+    /// Reports a changed backlog to the queue, so that blocked dead letters do not use up the prefetch.
     func reportBacklog() {
         guard backlog.count + reported.count > 0, canReread else { return }
         let report = BlockedDeadLetters(
@@ -169,7 +167,7 @@ final class DeadLetterSource {
         handle.markDirty()
     }
 
-    /// Routes blocked letters again, after fetching those that are not in memory from the queue.
+    /// Routes blocked dead letters again. Those that are not in memory are first fetched from the queue.
     func beginFetch(of numbers: [UInt64], for target: GroupID?) {
         var fetch = BacklogFetch(target: target, startedAt: handle.gateway.now, numbers: Set(numbers))
         var absent = RangeSet<UInt64>()
@@ -203,7 +201,7 @@ final class DeadLetterSource {
         fetch = BacklogFetch(target: fetched.target, startedAt: fetched.startedAt, numbers: [])
         for number in fetched.numbers.sorted() {
             guard var letter = letters[number] ?? fetched.copies[number] else {
-                // The copy was lost in a leader change. The letter keeps its position and is refetched after a tick.
+                // The copy was lost in a leader change. The dead letter keeps its position and is fetched again.
                 nextFetch = handle.gateway.now + .milliseconds(1)
                 continue
             }
@@ -216,9 +214,9 @@ final class DeadLetterSource {
         publisher.enlist(self)
     }
 
-    /// Replaces the result of a letter's last routing.
+    /// Replaces the result of a dead letter's last routing.
     ///
-    /// - Parameter isIncomplete: the letter has to wait for a change of the topology.
+    /// - Parameter isIncomplete: the dead letter must wait for a topology change.
     func noteRouted(_ number: UInt64, isIncomplete: Bool) {
         letters[number]?.isIncomplete = isIncomplete
         letters[number]?.routedIn = handle.gateway.node.topology.generation
@@ -234,7 +232,7 @@ struct DeadLetterID {
     let source: DeadLetterSource
     let number: UInt64
 
-    /// Nil when the letter is not in memory.
+    /// Nil when the dead letter is not in memory.
     var unsettled: UnsettledDeadLetter? { source.letters[number] }
 }
 

@@ -4,22 +4,22 @@ package import Primitives
 import QuorumQueue
 package import Topology
 
-/// What a copy in the delay queue needs to be routed again when it is due. It is stored in a header of that copy.
+/// The data needed to route a message in the delay queue again when it is due. It is stored in a header of that copy.
 ///
-/// The queues that are bound at the publish get the message at once, and delay it themselves, so that it can be listed,
-/// replaced and purged there. The copy is for the others, and for streams.
+/// Queues that are bound at publish time get the message immediately and delay it themselves, so it can be listed,
+/// replaced and purged there. The copy in the delay queue is for queues that are bound later, and for streams.
 package struct DelayedRoute {
     private static let header: StaticString = "x-warren-delayed-route"
-    /// Stands for MQTT's subscribers among the `receivers`.
+    /// A placeholder for the MQTT subscribers in `receivers`.
     private static let bridge: UInt64 = 0
 
     /// The delayed-message exchanges on the message's route.
     let exchanges: [String]
-    /// The marks of the queues that have the message.
+    /// The hashes (`mark(of:byIdentity:)`) of the queues that already have the message.
     private var receivers: Set<UInt64> = []
-    /// The IDs of those among them that can go away by themselves.
+    /// The IDs of the receivers that can be deleted automatically: node-local queues, and queues that expire.
     private var temporary: Set<UInt64> = []
-    /// Deciding again would duplicate the message, unless the chosen queue has gone by itself.
+    /// The exchanges' earlier choices. Choosing again would duplicate the message, unless the chosen queue is gone.
     private var decisions: [RouteDecision] = []
     /// Lets a later target recognize the message if its publisher has sent it there again.
     private(set) var publishingID: PublishingID?
@@ -27,7 +27,7 @@ package struct DelayedRoute {
     /// The streams that get only the copy, because they cannot delay a message. This is not stored.
     private(set) var streams: [GroupID] = []
 
-    /// Nil if every delayed-message exchange on the route leads to queues that will stay, and to no others.
+    /// Nil if every delayed-message exchange on the route leads to permanent queues only.
     ///
     /// - Parameter route: routes the message from an exchange, with the decisions made so far.
     init?(
@@ -39,8 +39,8 @@ package struct DelayedRoute {
         publishingID = id
         let queues = routing.queues.compactMap { topology.queue(group: $0) }
         if queues.contains(where: { $0.type == .stream }) && !gateway.planted(.delaysNothingForStreams) {
-            let behind = Set(exchanges.flatMap { route($0, routing.decisions)?.queues ?? [] })
-            streams = queues.filter { $0.type == .stream && behind.contains($0.group) }.map(\.group)
+            let downstream = Set(exchanges.flatMap { route($0, routing.decisions)?.queues ?? [] })
+            streams = queues.filter { $0.type == .stream && downstream.contains($0.group) }.map(\.group)
         }
         // An older node that takes a backup converts only the marks of temporary queues.
         let marksAll = topology.isEnabled(.routeMarksByIdentity) && !gateway.planted(.marksQueuesByName)
@@ -60,7 +60,7 @@ package struct DelayedRoute {
         decisions = routing.decisions
     }
 
-    /// By its identity, a queue differs from a successor with its name. A backup needs the name alone.
+    /// Hashes a queue's name. `byIdentity` distinguishes it from a later queue of that name. Backups use the name.
     private static func mark(of queue: QueueRecord, byIdentity: Bool) -> UInt64 {
         let seed = byIdentity ? queue.createdAt.milliseconds << 20 ^ queue.id : 0
         return Bytes(queue.name).withUnsafeBytes { JobKey(hashing: $0, seed: seed).low }
@@ -71,7 +71,7 @@ package struct DelayedRoute {
         return [false, true].contains { receivers.contains(DelayedRoute.mark(of: queue, byIdentity: $0)) }
     }
 
-    /// The targets that the exchanges have now, and that lack the message.
+    /// The current targets of the exchanges that do not have the message yet.
     func remainder(in topology: Topology, route: (String, [RouteDecision]) -> Routing?) -> LetterRoute {
         var rest = LetterRoute()
         var (visited, queues, reachesBridge) = (Set<Bytes>(), Set<GroupID>(), false)
@@ -111,9 +111,9 @@ package struct DelayedRoute {
     }
 }
 
-// The header has a version (u8, 1) and four lists with varint counts: the exchanges' names with their lengths, the
-// marks (u64), the temporary queues (varint), and the decisions. Each of those has the exchange's name, and a queue
-// (varint) or 0 and another name. A publishing ID may follow (u64, varint).
+// The header has a version (u8, 1) and four lists with varint counts: the length-prefixed exchange names, the marks
+// (u64), the temporary queues (varint), and the decisions. A decision is an exchange name, followed by a queue (varint)
+// or by 0 and a destination exchange's name. A publishing ID may follow (u64, varint).
 extension DelayedRoute {
     func encoded() -> Bytes {
         var writer = ByteWriter()

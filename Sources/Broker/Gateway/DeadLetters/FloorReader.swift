@@ -3,19 +3,20 @@ import QueueClient
 import QuorumQueue
 import Topology
 
-/// Keeps a forwarder's copy of its queue's `DeadLetterFloor` recent. An old one is safe, but costs the targets memory.
+/// Refreshes a source queue's `DeadLetterFloor`, which tells target queues which dead-letter numbers they no longer
+/// need for deduplication. A stale floor is safe, but costs the targets memory.
 struct FloorReader {
-    /// A few letters are not worth a log entry.
-    private static let lettersPerReading = 256
+    /// Each read writes a log entry, so the floor is read only after this many settled dead letters.
+    private static let settledPerRead = 256
 
     private(set) var latest: DeadLetterFloor?
-    private var settledCount = FloorReader.lettersPerReading
+    private var settledCount = FloorReader.settledPerRead
     private var isReading = false
 
     mutating func noteSettled() { settledCount += 1 }
 
     mutating func readIfDue(from handle: QueueHandle, in session: SessionID) {
-        guard !isReading, settledCount >= FloorReader.lettersPerReading,
+        guard !isReading, settledCount >= FloorReader.settledPerRead,
             handle.gateway.node.topology.isEnabled(.deadLetterFloors), !handle.gateway.planted(.sendsNoFloor)
         else { return }
         (isReading, settledCount) = (true, 0)

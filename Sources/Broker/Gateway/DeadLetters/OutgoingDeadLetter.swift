@@ -4,7 +4,7 @@ import Primitives
 import QuorumQueue
 import Topology
 
-/// A dead letter, or a message of the delay queue that is due, converted and routed by the present topology.
+/// A dead letter, or a due message of the delay queue, converted and routed by the current topology.
 struct OutgoingDeadLetter {
     enum Obstacle: Error {
         /// The queue no longer has a dead-letter exchange.
@@ -18,7 +18,7 @@ struct OutgoingDeadLetter {
     private(set) var route = LetterRoute()
     let routed: RoutedDeadLetter
     private(set) var usesDefaultExchange = false
-    /// Whether the letter stays in its queue while it has no target.
+    /// Whether the dead letter stays in its queue while it has no target.
     private(set) var needsTarget = false
     private(set) var trace: String?
 
@@ -81,7 +81,7 @@ struct OutgoingDeadLetter {
                 envelope.routingProperties ?? properties
             }
         }
-        // A cancellation was meant for the jobs of its time, and is no message for a queue that understands it.
+        // A delayed cancellation must not cancel newer jobs, so it skips the queues that would act on it.
         if envelope.routingProperties?.headers?["x-cancel"]?.isAffirmative == true {
             route.queues.removeAll { gateway.node.topology.replacesJobs(in: $0) }
         }
@@ -108,7 +108,7 @@ extension LetterRoute {
                 hasKnownTarget = true
             }
         }
-        // The bridge may answer at once, and has to know by then whether the letter has other targets.
+        // The bridge comes last, because it may answer synchronously and the other targets must be known by then.
         if routing.reachesBridge { queues.append(DeadLetterPublisher.bridge) }
     }
 }

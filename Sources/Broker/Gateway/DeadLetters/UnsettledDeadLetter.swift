@@ -3,21 +3,21 @@ import Primitives
 import QuorumQueue
 
 struct UnsettledDeadLetter {
-    /// A letter below this size is copied, because as a slice it would keep its whole log entry in memory.
+    /// A smaller dead letter is copied, because a slice would keep its whole log entry in memory.
     private static let copiedSize = 512 << 10
 
     let message: Bytes
     let history: DeliveryRecord
-    /// The number that its queue gave it, which is the same for every forwarder; nil in older queues.
+    /// The number that its queue assigned, which is the same on every node; nil for queues of older releases.
     let identity: UInt64?
-    /// The number of outstanding answers from target queues, plus one while the letter is being routed.
+    /// The number of outstanding answers from target queues, plus one while the dead letter is being routed.
     var open = 1
     var storedIn: [GroupID] = []
-    /// See `LetterRoute.isAccountedFor`.
+    /// See `DeadLetterTargets.isAccountedFor`.
     var isAccountedFor = false
-    /// Queues that it is being sent to.
+    /// The target queues that have not answered yet.
     var pending: [GroupID] = []
-    /// It has no route, or one of its queues cannot take it unless the topology changes.
+    /// Whether the dead letter has no route, or a target cannot take it until the topology changes.
     var isIncomplete = false
     /// Whether it counts against the byte limits of its source and of the node.
     var usesWindow = true
@@ -40,15 +40,14 @@ struct UnsettledDeadLetter {
     var bodyLength: Int { message.withUnsafeBytes { (try? MessageView($0))?.body.count ?? $0.count } }
 }
 
-/// Where the topology sends a dead letter.
 struct LetterRoute {
-    /// The last is `DeadLetterPublisher.bridge` if it may have subscribers.
+    /// The last element is `DeadLetterPublisher.bridge` if there may be MQTT subscribers.
     var queues: [GroupID] = []
     /// Whether there is a queue, or a subscriber that is known to match.
     var hasKnownTarget = false
-    /// Whether the letter is not unroutable even if no queue stores it: it is in a cycle, or its targets have it.
+    /// Whether the dead letter counts as routed even if no queue stores it: it is in a cycle, or its targets have it.
     var isAccountedFor = false
-    /// A queue that is left out, because the letter would return to it in an endless cycle.
+    /// A queue that is omitted, because the dead letter would return to it in an endless cycle.
     var cycleQueue: String?
 }
 
@@ -59,17 +58,17 @@ struct RoutedDeadLetter {
     /// The length of the body, which is a suffix of the original stored message.
     let bodyLength: Int
     let priority: UInt8?
-    /// The history queues of the recent-history exchanges on the route. They get the letter only when it is settled,
-    /// because until then it may be routed again.
+    /// The history queues of the recent-history exchanges on the route. They get the dead letter only when it is
+    /// settled, because until then it may be routed again.
     let histories: [GroupID]
     /// In milliseconds.
     var expiration: UInt64?
-    /// The publisher's own ID, which takes the place of the letter's number.
+    /// The original publisher's ID, which is used instead of the dead letter's number.
     var publishingID: PublishingID?
     /// False for a message of the delay queue.
     var isDeadLetter = true
 
-    /// Passes the head and the body.
+    /// Calls `use` with the head and the body.
     ///
     /// - Parameter message: the message as the source queue stored it.
     func withParts<Result>(of message: Bytes, _ use: (borrowing EnvelopeHead, UnsafeRawBufferPointer) -> Result)

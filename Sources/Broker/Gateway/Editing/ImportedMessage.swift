@@ -4,7 +4,7 @@ package import Primitives
 package import QuorumQueue
 package import Topology
 
-/// What an imported message says about its publisher. Consumers may rely on that, so the importer must be entitled.
+/// The publisher details in an imported message. Consumers may trust them, so the importer needs permission for them.
 package enum MessageClaim: Hashable, Sendable {
     case address(exchange: Bytes, routingKey: Bytes)
     case user(Bytes)
@@ -12,7 +12,7 @@ package enum MessageClaim: Hashable, Sendable {
 
 /// A message that a user supplies as a whole envelope.
 package struct ImportedMessage: Sendable {
-    /// Properties are decoded on the broker's loops, and no frame limits their size here.
+    /// Properties are decoded on the gateway's event loop, and no frame size limits them here.
     private static let propertiesLimit = 4 << 20
 
     package private(set) var content: RestoredMessage
@@ -34,21 +34,21 @@ package struct ImportedMessage: Sendable {
                 for key in [key] + copies + (view.furtherKeys?.hidden ?? []) {
                     claims.append(.address(exchange: exchange, routingKey: key))
                 }
-                // A redrive trusts the broker's own deaths, and they would look like a cycle in the letter's origin.
+                // Remove the `x-death` entries' trusted status: a redrive relies on it, and it could look like a cycle.
                 guard view.deaths > 0, !isTrusted || view.death(in: queue.name, trustsHeaders: false) != nil else {
                     return
                 }
                 stored = view.envelopeWithoutDeaths
             }
         } catch UnreadableMessage.unknownFormat(let format) where isTrusted {
-            // A later release's format is stored unchanged, as by a restore. Lower ones are the records of streams.
+            // A newer format is stored unchanged, as in a restore. Lower format numbers are stream records.
             guard queue.type != .stream, format > MessageFormat.amqp10.rawValue else {
                 throw Refusal.invalid("'stored' has the format \(format), which cannot be imported into this queue")
             }
         }
         self.claims = claims
         content = try RestoredMessage(stored, due: due, now: now, id: id)
-        // After refusing one dead letter, a queue refuses those that follow, so none overtakes it.
+        // After refusing one dead letter, a queue refuses the following ones. This keeps the imports in order.
         content.options.isDeadLetter = true
     }
 

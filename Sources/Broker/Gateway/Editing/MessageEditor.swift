@@ -16,7 +16,7 @@ package struct MessageEditor {
         self.group = group
     }
 
-    /// Applies an action to those of the messages that have the status.
+    /// Applies an action to those of the messages that are in the given status.
     ///
     /// - Parameters:
     ///   - ids: distinct, and at most `batchLimit`.

@@ -13,10 +13,10 @@ package struct MoveOutcome: Sendable {
         case inDoubt
     }
 
-    /// The messages that the destination has confirmed, in order. Without an obstacle, the others were not available.
+    /// The messages that the destination has confirmed, in order. If nothing failed, the rest were unavailable.
     package var moved: [MessageID] = []
     package var obstacle: Obstacle?
-    /// The messages that no longer waited in the source.
+    /// The messages that were no longer in the source queue.
     package var gone: Set<MessageID> = []
 }
 
@@ -27,9 +27,9 @@ package struct MessageMover {
     private let source: MessageEditor
     private let status: MessageStatus
     private let order: MoveOrder
-    /// Names the source to the destination.
+    /// The publisher ID under which the destination deduplicates moves from this source.
     private let publisher: UInt64
-    /// False while some nodes know only receipts.
+    /// Whether the source numbers each move. False while some nodes support only `MoveReceipt`.
     package var asksForNumbers: Bool
 
     package init(_ gateway: GatewayLoop, from source: QueueRecord, in status: MessageStatus, _ order: MoveOrder) {
@@ -86,7 +86,7 @@ package struct MessageMover {
     /// Publishes reserved messages, and tells the source how the destination has answered.
     func forward(_ messages: [MovingMessage], floor: DeadLetterFloor?, _ answer: @escaping (MoveOutcome) -> Void) {
         guard !messages.isEmpty else { return answer(MoveOutcome()) }
-        // The bodies need not wait for the source's answer.
+        // Keep only the IDs, so that the bodies are freed before the source answers.
         let names = messages.map { (id: $0.id, number: $0.number) }
         guard let destination, let handle = gateway.queues.existing(destination.group) else {
             return end(names, areStored: names.map { _ in false }, .destinationGone, answer)
@@ -112,7 +112,7 @@ package struct MessageMover {
         options.isKept = true
         options.mustFit =
             order.mustFit && !isStream && options.delay == nil && gateway.node.topology.isEnabled(.fittingInsertions)
-        // After refusing one dead letter, a queue refuses those that follow, so none overtakes it.
+        // After refusing one dead letter, a queue refuses the following ones. This keeps the moves in order.
         options.isDeadLetter = true
         return message.content.message.withUnsafeBytes { bytes in
             func send(_ job: JobHeader, floor: DeadLetterFloor?) -> UInt64 {

@@ -11,7 +11,7 @@ final class MoveFinisher {
 
     private static let batchesPerDestination = 4
 
-    /// Each has one batch under way, so that repeated reports do not pile up while one of its queues is unavailable.
+    /// The paths with a batch in flight. One batch per path keeps reports from piling up while a queue is down.
     private var busy: Set<Path> = []
 
     func finish(_ move: OverdueMove, from source: GroupID, on gateway: GatewayLoop) {
@@ -25,7 +25,7 @@ final class MoveFinisher {
         let done = { [self] in _ = busy.remove(path) }
         guard let destination = gateway.node.topology.queue(group: GroupID(target)) else {
             let names = move.messages.map { (id: $0.id, number: $0.number) }
-            // The destination may only be too new for this node's metadata.
+            // The destination may be so new that this node's metadata lacks it.
             return gateway.confirmMetadata { isCurrent in
                 guard isCurrent, gateway.node.topology.queue(group: GroupID(target)) == nil else { return done() }
                 mover.end(names, areStored: names.map { _ in false }, nil) { _ in done() }

@@ -6,7 +6,7 @@ package import Topology
 
 /// A message that an operator moves to another queue, encoded for that queue.
 ///
-/// No entry of its `x-death` counts as the broker's own any more, so its next death is not taken for a cycle.
+/// Its `x-death` entries no longer count as written by the broker, so they do not trigger cycle detection.
 package struct MovedMessage: Sendable {
     package let envelope: Bytes
 
@@ -16,7 +16,7 @@ package struct MovedMessage: Sendable {
             ?? Bytes(exchange: Bytes(), routingKey: Bytes(queue.name), properties: taken.properties, body: taken.body)
     }
 
-    /// Nil if the message cannot be read, or lacks the address.
+    /// Nil if the message cannot be read, or has no valid `x-death` entry for the requested address.
     package init?(_ stored: Bytes, to queue: String, _ address: MoveOrder.Address) {
         let moved = stored.withUnsafeBytes { buffer -> Bytes? in
             guard let view = try? MessageView(buffer) else { return nil }
@@ -24,18 +24,18 @@ package struct MovedMessage: Sendable {
             case .destination: return view.envelope(exchange: Bytes(), routingKey: Bytes(queue))
             case .unchanged: return view.envelopeWithoutDeaths
             case .origin, .claimedOrigin:
-                return MovedMessage.returned(view, to: queue, trustsHeaders: address == .claimedOrigin)
+                return MovedMessage.restoringOrigin(view, to: queue, trustsHeaders: address == .claimedOrigin)
             }
         }
         guard let moved else { return nil }
         envelope = moved
     }
 
-    /// Gives a dead letter the exchange, routing key and TTL with which it first died in `origin`; nil if its `x-death`
-    /// has no valid entry for that queue.
+    /// Restores the exchange, routing key and TTL that a dead letter had when `origin` first dead-lettered it. Returns
+    /// nil if its `x-death` has no valid entry for that queue.
     ///
-    /// - Parameter trustsHeaders: whether entries count that a publisher may have written.
-    private static func returned(_ view: MessageView, to origin: String, trustsHeaders: Bool) -> Bytes? {
+    /// - Parameter trustsHeaders: whether to accept entries that a publisher may have written.
+    private static func restoringOrigin(_ view: MessageView, to origin: String, trustsHeaders: Bool) -> Bytes? {
         guard let death = view.death(in: origin, trustsHeaders: trustsHeaders),
             let exchange = death["exchange"]?.longString, let key = death["routing-keys"]?.keys.first,
             exchange.count <= 255, key.count <= 255
@@ -53,7 +53,7 @@ package struct MovedMessage: Sendable {
 }
 
 extension MoveOrder.Address {
-    /// The address for a plain move. A queue that groups by routing key needs the message's own, now or on its return.
+    /// The address for a plain move. It stays unchanged if either queue groups messages by routing key.
     package init(from source: QueueRecord, to destination: QueueRecord, in topology: Topology) {
         let isNeeded = [source, destination].contains { queue in
             guard case .string(let text)? = topology.effectiveArguments(of: queue)[WorkQueueKey.groupBy.rawValue] else {

@@ -7,11 +7,11 @@ package import Topology
 package struct MovingMessage: Sendable {
     package let id: MessageID
     package private(set) var content: RestoredMessage
-    /// A dead letter has given up its job key.
+    /// A dead letter no longer holds a deduplication key.
     let isDeadLetter: Bool
     /// The number that the source has given the move; 0 for none.
     var number: UInt64 = 0
-    /// Stands in for a missing number.
+    /// Identifies the move if it has no number.
     package var receipt: MoveReceipt?
 
     /// Nil if the message cannot be read, or lacks the address.
@@ -33,11 +33,11 @@ package struct MovingMessage: Sendable {
 /// Identifies a moved message to its destination while some nodes run release 0.3.0, which has no numbers for moves.
 package struct MoveReceipt: Sendable {
     let key: JobKey
-    /// Replaces the key in a stream, which keeps none.
+    /// Used instead of `key` for a stream, because streams store no deduplication keys.
     let publishingID: PublishingID
 
-    /// The time and the checksum are those in the source's log. They tell messages apart whose ID is the same, because
-    /// the source was recovered from a replica that lacked the end of the log.
+    /// The time and the checksum come from the source's log. They distinguish messages with the same ID, which can
+    /// occur if the source was recovered from a replica that lacked the end of the log.
     package init(id: MessageID, publishedAt: WallTime, checksum: UInt32, from source: QueueRecord) {
         func hash(_ words: [UInt64]) -> JobKey {
             var writer = ByteWriter()

@@ -13,10 +13,10 @@ package enum LeaseMessage: Equatable, Sendable {
         var duration: Interval
     }
 
-    /// Asks for a grant, and reports the sender's progress.
+    /// Asks for a grant, and reports how far the sender has applied the metadata and cleared its barriers.
     case request(Stamp, applied: LogIndex, cleared: LogIndex, suspectsReceiver: Bool)
-    /// A grant that counts once its receiver has applied the metadata up to `barrier`. No barrier after `skipped` is
-    /// cleared without the receiver's report while the grant lasts.
+    /// A grant that is valid once its receiver has applied the metadata up to `barrier`. While it lasts, the grantor
+    /// clears no barrier after `skipped` until the receiver has reported applying it.
     case grant(Stamp, barrier: LogIndex, skipped: LogIndex)
 
     package static func isOne(_ payload: Bytes) -> Bool {

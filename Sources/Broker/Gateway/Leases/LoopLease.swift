@@ -24,8 +24,8 @@ package struct LeaseStatus: Equatable, Sendable {
     }
 }
 
-/// Enforces the node's lease on one event loop. Commands wait while the lease has expired, and a declaration waits
-/// while another node may still use a deleted queue of the same name.
+/// Enforces the node's metadata lease on one event loop. Commands wait while the lease has expired. A declaration waits
+/// until the deletion of an earlier queue of that name is fenced: no node with a lease can still use that queue.
 package final class LoopLease {
     package static let fenceTimeout = Interval.seconds(10)
 
@@ -58,8 +58,8 @@ package final class LoopLease {
     private var partitionNotices = PartitionNotices()
     /// The commits that wait for a lease, by the serial number of a channel.
     private var commits: [UInt64: () -> Void] = [:]
-    /// The end of the last lease whose cached routes have been dropped.
-    private var droppedRoutesOf = Instant.distantFuture
+    /// The expiry of the last lease for which the cached routes were invalidated.
+    private var invalidatedExpiry = Instant.distantFuture
 
     init(_ gateway: GatewayLoop) {
         self.gateway = gateway
@@ -71,8 +71,8 @@ package final class LoopLease {
     /// The nodes of which a majority must be up for this node to serve.
     package var voters: [NodeID] { status.voters ?? gateway.node.members }
 
-    /// Whether this loop has applied every fenced barrier. It reads the clock, because the process may have been paused
-    /// since the last tick.
+    /// Whether the lease is valid, so that this loop has applied every fenced change. It reads the clock, because the
+    /// process may have been paused since the last tick.
     package var isHeld: Bool { status.expiry == .distantFuture || gateway.node.instant < status.expiry }
 
     /// Returns whether the commands that clients have sent so far may go to their queues.
@@ -86,18 +86,18 @@ package final class LoopLease {
 
     /// Call this before a client's input is handled. Without a lease, each message needs an `UnleasedRoute`.
     func noteInput() {
-        guard status.expiry != droppedRoutesOf, !isHeld else { return }
-        droppedRoutesOf = status.expiry
+        guard status.expiry != invalidatedExpiry, !isHeld else { return }
+        invalidatedExpiry = status.expiry
         gateway.invalidateRoutes()
     }
 
     func holdConfirm(_ tag: UInt64, of publisher: Publisher, _ route: UnleasedRoute) {
         missedRoutes.hold(tag, of: publisher, route)
-        // A message for many queues is numbered in a later turn than it is routed.
+        // The lease may be back already: a message for many queues is numbered in a later turn than it is routed.
         if isHeld { gateway.node.schedule(after: .zero) { [gateway] in gateway.lease.resumeIfHeld() } }
     }
 
-    /// Whether the other nodes have gone on without this one, with a route that such a message can reach.
+    /// Whether a route that a message from `origin` can reach was acknowledged without waiting for this node.
     func mayHaveMissedRoute(from origin: UnleasedRoute.Origin) -> Bool {
         status.skippedThrough > origin.applied && !gateway.planted(.confirmsStaleRoutes)
             && lateRoutes.concern(origin, in: gateway.node.topology)
@@ -110,7 +110,7 @@ package final class LoopLease {
 
     private func resumeIfHeld() {
         guard isHeld else { return }
-        droppedRoutesOf = .distantFuture
+        invalidatedExpiry = .distantFuture
         // A confirm can complete a commit, and the client's next publish then follows at once.
         let (routes, waiting) = (missedRoutes, commits)
         (missedRoutes, commits) = (MissedRoutes(), [:])

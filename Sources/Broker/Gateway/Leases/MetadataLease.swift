@@ -2,16 +2,20 @@ package import Primitives
 
 /// One node's part in the protocol that keeps nodes with stale metadata from using deleted queues or old routes.
 ///
+/// A *barrier* is a metadata change that deletes a replicated queue or adds a route to one. A grantor *clears* a
+/// barrier when the holders of its grants have applied it or their grants have expired; it *skips* the latter. A
+/// barrier is *fenced* when a majority has cleared it.
+///
 /// **Invariant:** if `fencedThrough` of any node has reached the index of a barrier, every node whose `expiry` is in
 /// the future has applied that barrier. <doc:Leases> explains why.
 package struct MetadataLease {
-    /// No grant lasts longer. A restarted grantor relies on it, so it is part of the protocol and not a setting.
+    /// The maximum grant duration. A restarted grantor relies on it, so it is part of the protocol and not a setting.
     package static let longestDuration = Interval.seconds(2)
-    /// Four of the ticks at which a lease is renewed.
+    /// Four renewal ticks.
     private static let shortestDuration = Interval.milliseconds(400)
 
     /// How long the grantor assumes that a grant lasts, because clocks run at slightly different rates.
-    private static func assumed(_ duration: Interval = longestDuration) -> Interval { duration + duration / 20 }
+    private static func assumedDuration(_ duration: Interval = longestDuration) -> Interval { duration + duration / 20 }
 
     private struct Grant {
         var expiry: Instant
@@ -42,15 +46,15 @@ package struct MetadataLease {
         var previous: LogIndex
         var index: LogIndex
         var earlierGrants: [NodeID: Instant]
-        /// Until this time a holder that is up is awaited even without a grant. Skipping it would refuse its publishes.
+        /// Until then, a live holder is awaited even without a grant, because skipping it would fail its publishes.
         var awaitedUntil: Instant
     }
 
     private let node: NodeID
     private let incarnation: Incarnation
     /// The state of a peer that this process has not heard from. An earlier process may have given it a grant.
-    private var unheardPeer: Peer
-    /// How long this node's grants last while they are answered promptly. A new binding waits this long after a crash.
+    private var defaultPeer: Peer
+    /// The duration of this node's leases while grants arrive promptly. After a crash, a new binding waits this long.
     package let usualDuration: Interval
     private var firstRequest: Instant?
     private var isReleased = false
@@ -73,26 +77,26 @@ package struct MetadataLease {
         self.node = node
         self.incarnation = incarnation
         usualDuration = min(max(failureTimeout * 2, MetadataLease.shortestDuration), MetadataLease.longestDuration)
-        unheardPeer = Peer(grantedUntil: now + MetadataLease.assumed())
+        defaultPeer = Peer(grantedUntil: now + MetadataLease.assumedDuration())
     }
 
     // MARK: Inputs
 
-    /// Names the nodes that may hold a grant of an earlier process, although they grant nothing themselves.
+    /// Adds non-voting nodes, which may hold a grant from an earlier process of this node.
     package mutating func addHolders(_ holders: [NodeID]) {
-        for holder in holders where peers[holder] == nil { peers[holder] = unheardPeer }
+        for holder in holders where peers[holder] == nil { peers[holder] = defaultPeer }
     }
 
     /// Makes the next barrier outlast the leases that former grantors have given. Call it before applying their change.
     package mutating func inheritGrants(now: Instant) {
-        for holder in Array(peers.keys) { peers[holder]?.grantedUntil = now + MetadataLease.assumed() }
+        for holder in Array(peers.keys) { peers[holder]?.grantedUntil = now + MetadataLease.assumedDuration() }
     }
 
-    /// Gives the lease up for good, so that no barrier waits for a node that is stopping. Its next request says so.
+    /// Gives up the lease permanently, so that no barrier waits for a stopping node. The next request announces this.
     package mutating func release() { isReleased = true }
 
-    /// Suspends grants while the log holds an unapplied change of the grantors. It may be committed without this node's
-    /// knowledge, and a majority after the following change need not overlap with one of the present grantors.
+    /// Suspends grants while the log holds an unapplied change of the grantors. The change may commit without this
+    /// node's knowledge, and a majority after a further change need not overlap a majority of the current grantors.
     package mutating func setChangePending(_ isPending: Bool) {
         ownGrantEnd = isPending ? min(ownGrantEnd, lastAdvance + usualDuration) : .distantFuture
     }
@@ -105,29 +109,30 @@ package struct MetadataLease {
     package mutating func apply(
         through index: LogIndex, hasBarrier: Bool, grantors: [NodeID], isCurrent: Bool, now: Instant
     ) {
-        for other in grantors where other != node && peers[other] == nil { peers[other] = unheardPeer }
+        for other in grantors where other != node && peers[other] == nil { peers[other] = defaultPeer }
         if barrier == nil ? isCurrent : hasBarrier || grantors != self.grantors {
             openBarriers.append(
                 OpenBarrier(
                     previous: barrier == nil ? .zero : applied, index: index,
-                    earlierGrants: peers.mapValues(\.grantedUntil), awaitedUntil: now + MetadataLease.assumed()))
+                    earlierGrants: peers.mapValues(\.grantedUntil),
+                    awaitedUntil: now + MetadataLease.assumedDuration()))
             // An earlier process may have skipped any node.
             if barrier == nil { for holder in Array(peers.keys) { peers[holder]?.skipped = index } }
-            unheardPeer.skipped = index
+            defaultPeer.skipped = index
             barrier = index
         }
-        // New grantors do not know whom the former ones have skipped.
+        // New grantors do not know which nodes the former grantors have skipped.
         if grantors != self.grantors { skippedThrough = index }
         self.grantors = grantors
         applied = index
     }
 
     package mutating func receive(_ message: LeaseMessage, from sender: NodeID, now: Instant) {
-        var peer = peers[sender] ?? unheardPeer
+        var peer = peers[sender] ?? defaultPeer
         switch message {
         case .request(let stamp, let applied, let cleared, let suspectsReceiver):
             peer.unansweredRequest = stamp
-            // The peer's last process has given up its lease, so barriers were cleared without this one.
+            // The peer has restarted after releasing its lease, so barriers were cleared without its new process.
             if applied < peer.applied { peer.skipped = barrier ?? .zero }
             peer.applied = applied
             peer.cleared = cleared
@@ -156,14 +161,14 @@ package struct MetadataLease {
             }
             peer.waitingGrants.removeAll { $0.barrier <= applied || $0.expiry <= now }
             if let barrier, ownGrantEnd == .distantFuture, let stamp = peer.unansweredRequest.take() {
-                recordGrant(to: other, &peer, until: now + MetadataLease.assumed(stamp.duration))
+                recordGrant(to: other, &peer, until: now + MetadataLease.assumedDuration(stamp.duration))
                 grants.append((other, .grant(stamp, barrier: barrier, skipped: peer.skipped)))
             }
             peers[other] = peer
         }
         while let first = openBarriers.first {
-            let behind = holdersBehind(first)
-            guard behind.allSatisfy({ $1 <= now && (first.awaitedUntil <= now || !isServing($0)) }) else { break }
+            let lagging = laggingHolders(first)
+            guard lagging.allSatisfy({ $1 <= now && (first.awaitedUntil <= now || !isServing($0)) }) else { break }
             for (holder, peer) in peers where peer.applied < first.index {
                 peers[holder]?.skipped = max(peer.skipped, first.index)
             }
@@ -172,7 +177,7 @@ package struct MetadataLease {
         return grants
     }
 
-    /// Each barrier that the holder has not reported either waits for the new grant too, or counts as skipped already.
+    /// Each barrier that the holder has not reported either waits for the new grant too, or is marked as skipped.
     private mutating func recordGrant(to holder: NodeID, _ peer: inout Peer, until end: Instant) {
         peer.grantedUntil = max(peer.grantedUntil, end)
         for position in 0..<openBarriers.count where openBarriers[position].index > peer.applied {
@@ -186,22 +191,22 @@ package struct MetadataLease {
     }
 
     /// The holders that have not reported a barrier, with the ends of their grants.
-    private func holdersBehind(_ open: OpenBarrier) -> [NodeID: Instant] {
+    private func laggingHolders(_ open: OpenBarrier) -> [NodeID: Instant] {
         open.earlierGrants.filter { peers[$0.key]?.applied ?? .zero < open.index }
     }
 
     // MARK: Results
 
-    /// When the grants end that keep the oldest barrier open.
-    package var nextClearing: Instant? { openBarriers.first.flatMap { holdersBehind($0).values.max() } }
+    /// When the last grant that keeps the oldest barrier open expires.
+    package var nextClearing: Instant? { openBarriers.first.flatMap { laggingHolders($0).values.max() } }
 
     package mutating func request(suspectsReceiver: Bool, now: Instant) -> LeaseMessage {
         let first = firstRequest ?? now
         firstRequest = first
-        // On a slow or congested link, the usual duration would be over before the next grant arrives.
+        // On a slow or congested peer link, a lease of `baseDuration` would expire before the next grant arrives.
         let age = now - max(reachedByMajority(own: now, \.answeredRequest) ?? now, first)
         let duration = isReleased ? .zero : min(max(usualDuration, age * 2), MetadataLease.longestDuration)
-        // Without a lease, no barrier concerns this node. Grantors of release 0.3.0 understand that too.
+        // A released node reports the maximum index, so no barrier waits for it. Release 0.3.0 understands this too.
         return .request(
             LeaseMessage.Stamp(incarnation: incarnation, time: now, duration: duration),
             applied: isReleased ? LogIndex(.max) : appliedByAllLoops, cleared: cleared,
@@ -224,7 +229,7 @@ package struct MetadataLease {
     package func isSuspected(by other: NodeID) -> Bool { peers[other]?.suspectsThisNode ?? false }
 
     private func reachedByMajority<Value: Comparable>(own: Value, _ value: (Peer) -> Value) -> Value? {
-        let values = grantors.map { $0 == node ? own : value(peers[$0] ?? unheardPeer) }.sorted(by: >)
+        let values = grantors.map { $0 == node ? own : value(peers[$0] ?? defaultPeer) }.sorted(by: >)
         return values.isEmpty ? nil : values[values.count / 2]
     }
 }

@@ -1,11 +1,11 @@
 import Logging
 import Primitives
 
-/// Holds the confirms of messages with an `UnleasedRoute` back until the loop has a lease again, and then refuses
-/// those that have missed a target. The queues that the loop knew store the messages in either case.
+/// Delays the confirms of messages that were routed without a metadata lease (`UnleasedRoute`). When the lease is back,
+/// it refuses those that missed a target queue. The known target queues store the messages in either case.
 struct MissedRoutes {
     private static let byteLimit = 16 << 20
-    /// Further messages are stored, but refused.
+    /// Beyond this many runs, messages are still stored, but their publishes are refused.
     private static let runLimit = 262_144
 
     private struct Run {
@@ -18,12 +18,12 @@ struct MissedRoutes {
 
     private var runs: [Run] = []
     private var shared: [UnleasedRoute.Address: UnleasedRoute] = [:]
-    /// Lets the runs share one copy of each.
+    /// Interns the origins, so that runs share their storage.
     private var origins: Set<UnleasedRoute.Origin> = []
     private var bytes = 0
 
     mutating func hold(_ tag: UInt64, of publisher: Publisher, _ route: UnleasedRoute) {
-        // Without their routes, the remaining messages of a channel and an exchange form one run.
+        // Near the limit, routes are not kept, so that the messages of one channel and exchange merge into one run.
         let kept = runs.count < MissedRoutes.runLimit / 2 ? keep(route) : nil
         if let last = runs.last, last.route === kept, last.channel === publisher.channel,
             last.origin == route.address.origin, last.tags.upperBound + 1 == tag

@@ -1,13 +1,14 @@
 import Primitives
 package import Topology
 
-/// Where a metadata change may have added a route to a replicated queue. Such a change is a barrier (<doc:Leases>).
+/// Identifies where a metadata change may have added a route to a replicated queue. Such a change is acknowledged only
+/// after every node with a lease has applied it; see <doc:Leases>.
 package struct NewRoute: Hashable {
     /// Nil if any virtual host may be affected.
     private(set) var vhost: String?
     /// The exchange at which the route starts; nil if it may be any.
     private(set) var exchange: String?
-    // They tell the bindings of one exchange apart.
+    // The destination and the routing key distinguish the bindings of one exchange.
     private var destination: BindingDestination?
     private var routingKey = Bytes()
 
@@ -51,7 +52,7 @@ package struct NewRoute: Hashable {
 
     private init(vhost: String) { self.vhost = vhost }
 
-    /// Whether it stands for a snapshot, which may have added any route.
+    /// Whether the change is a metadata snapshot, which may have added any route.
     package var isAny: Bool { vhost == nil }
 
     /// Only one policy applies to an exchange, so changing or deleting it can put another into effect.

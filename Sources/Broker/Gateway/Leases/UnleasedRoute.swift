@@ -2,10 +2,10 @@ import AMQP
 import Primitives
 import Topology
 
-/// The route of a message that arrived while its event loop had no lease. A binding may have returned before that,
-/// although the loop did not know it yet.
+/// The route of a message that arrived while its event loop had no metadata lease. The cluster may already have
+/// acknowledged a binding that the loop did not know.
 final class UnleasedRoute {
-    /// Where a message was published, and by which state of the metadata it was routed.
+    /// The exchange that a message was published to, and the metadata index at which it was routed.
     struct Origin: Hashable {
         let vhost: Bytes
         let exchange: Bytes
@@ -25,7 +25,7 @@ final class UnleasedRoute {
     private let queues: Set<GroupID>
     private let delayedExchanges: Set<String>
     private let reachesBridgedExchange: Bool
-    private var verdict: Bool?
+    private var hasMissed: Bool?
 
     init(
         _ routing: Routing, vhost: String, key: Bytes, otherKeys: [Bytes], properties: () -> BasicProperties?,
@@ -45,11 +45,11 @@ final class UnleasedRoute {
     /// Whether the message has to be refused. The loop must have a lease again.
     func hasMissedTarget(on gateway: GatewayLoop) -> Bool {
         guard gateway.lease.mayHaveMissedRoute(from: address.origin) else { return false }
-        if verdict == nil { verdict = gateway.planted(.refusesForAnyRoute) || !isUnchanged(on: gateway) }
-        return verdict == true
+        if hasMissed == nil { hasMissed = gateway.planted(.refusesForAnyRoute) || !isUnchanged(on: gateway) }
+        return hasMissed == true
     }
 
-    /// Whether routing the message again proves that it has no further target. In doubt, it does not.
+    /// Whether routing the message again proves that it has no additional target. Returns false if that is uncertain.
     private func isUnchanged(on gateway: GatewayLoop) -> Bool {
         let current = gateway.routeInternally(
             to: String(decoding: address.origin.exchange), in: String(decoding: address.origin.vhost),
@@ -63,7 +63,7 @@ final class UnleasedRoute {
 }
 
 extension FieldValue {
-    /// Each decoded value takes more memory than its encoding.
+    /// The number of nested values, for estimating memory use: decoded values are larger than their encoding.
     fileprivate var valueCount: Int {
         switch self {
         case .array(let values): values.reduce(1) { $0 + $1.valueCount }

@@ -3,9 +3,7 @@ package struct ListenAddress: Hashable, Sendable, CustomStringConvertible {
     /// The wildcard address, for both IPv6 and IPv4.
     package static let everywhere = "::"
 
-    /// An IP address or a host name.
     package var host: String
-    /// 0...65,535.
     package var port: Int
 
     package init(host: String, port: Int) {

@@ -14,7 +14,7 @@ package struct Listener {
     }
 }
 
-/// What a listener serves, as far as operators distinguish listeners.
+/// The protocol and transport of a listener, as operators see them.
 package struct ListenerKind: Hashable, Sendable {
     package var clientProtocol: ClientProtocol
     package var isEncrypted: Bool

@@ -14,7 +14,7 @@ package struct ProxyHeader: Hashable, Sendable {
     }
 
     package var length: Int
-    /// Both are nil if the balancer speaks for itself, as in a health check, or its client has no IP address.
+    /// Both addresses are nil for the balancer's own connections, such as health checks, and for non-IP clients.
     package var source: Address?
     package var destination: Address?
 

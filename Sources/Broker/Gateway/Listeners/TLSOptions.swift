@@ -27,7 +27,6 @@ package struct TLSOptions: Hashable, Sendable {
     /// The values of `ciphers.N` exactly as configured.
     package var configuredCiphers: [String] = []
 
-    /// Creates default options. A certificate and a key must be set before they can serve TLS.
     package init(section: String) { self.section = section }
 }
 
@@ -37,7 +36,6 @@ package struct TrustStoreOptions: Hashable, Sendable {
     /// `refresh_interval`, in seconds. With 0, the directory is read only at the start and on SIGHUP.
     package var refreshInterval: UInt32 = 30
 
-    /// Uses RabbitMQ's default interval.
     package init(directory: String) { self.directory = directory }
 }
 

@@ -1,6 +1,5 @@
 import Primitives
 
-/// How a listener accepts WebSocket connections.
 package struct WebSocketOptions: Hashable, Sendable {
     /// The path of the HTTP request that opens a WebSocket.
     package var path = "/ws"

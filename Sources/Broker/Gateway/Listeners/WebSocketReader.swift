@@ -11,7 +11,6 @@ package struct WebSocketReader {
         case close
     }
 
-    /// The client has broken the protocol.
     package struct Violation: Error, Hashable, Sendable {
         package var reason: String
     }

@@ -13,14 +13,14 @@ package enum AccessDecision: Sendable {
 package struct AccessCache {
     /// How long an access stays allowed before the backend is asked again.
     private static let allowedLifetime = Interval.seconds(60)
-    /// The same for an access that was denied or could not be decided.
+    /// How long a denial or an undecided result is cached.
     private static let refusedLifetime = Interval.seconds(2)
-    /// How long after the backend has allowed an access it stays allowed while the backend fails.
+    /// While the backend fails, an access stays allowed for this long after it was last allowed.
     private static let gracePeriod = Interval.seconds(300)
     /// How long expired answers are used after a failure, so that a client does not wait for a timeout on each of them.
     private static let renewalDelay = Interval.seconds(5)
-    /// How long after a failed renewal other failed requests keep delaying the next renewal. It covers an
-    /// operation's wait for a new answer, after which the operation needs its expired answers again.
+    /// For this long after a failed renewal, other failed requests postpone the next renewal. This covers an operation
+    /// that waits for a new answer and then needs its expired answers again.
     private static let delayLimit = Interval.seconds(30)
     private static let countLimit = 4_096
     /// The limit on the total size in bytes of the names in `answers`.
@@ -61,7 +61,7 @@ package struct AccessCache {
             return decision == .allowed ? now + AccessCache.allowedLifetime : nil
         }
         if isRenewal { lastFailedRenewal = now } else { store(decision, on: request, now: now) }
-        // A failure on a new request alone prolongs nothing, because a client may be able to provoke one.
+        // A failed new request must not extend expired answers, because a client may be able to provoke the failure.
         guard isRenewal || (nextRenewal != nil && now < lastFailedRenewal + AccessCache.delayLimit) else {
             return nil
         }

@@ -31,7 +31,7 @@ package enum PermissionRequest: Hashable, Sendable, CustomStringConvertible {
     /// The total size in bytes of the names. An MQTT topic can have 65,535 bytes.
     package var size: Int { parts.reduce(0) { $0 + $1.utf8.count } }
 
-    /// Names are compared by their bytes. `String` would take differently composed names for the same.
+    /// Names are compared by their bytes, because `String` treats different Unicode normalizations as equal.
     package static func == (a: PermissionRequest, b: PermissionRequest) -> Bool {
         a.parts.count == b.parts.count && zip(a.parts, b.parts).allSatisfy { $0.hasSameBytes(as: $1) }
     }

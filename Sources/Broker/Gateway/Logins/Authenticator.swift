@@ -4,7 +4,6 @@ import Topology
 /// What a backend may know about a client besides its credentials.
 package struct LoginClient: Hashable, Sendable {
     package var clientProtocol: ClientProtocol
-    /// The client's IP address.
     package var address: String
     package var isLoopback: Bool
     /// The ID and the virtual host of an MQTT client.
@@ -39,7 +38,7 @@ package protocol Authenticator: Sendable {
     /// - Parameter answer: must be called once, on the broker's event loop, either immediately or later.
     func authenticate(_ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer)
 
-    /// Returns the tags and permissions of a user whom another backend has authenticated. It answers as `authenticate`.
+    /// Returns the tags and permissions of a user whom another backend has authenticated. See `authenticate`.
     func authorize(
         _ user: String, _ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
     )
@@ -89,7 +88,7 @@ package enum LoginRefusal: Error, Hashable, CustomStringConvertible {
     }
 }
 
-/// The backend for the users that the cluster's metadata store.
+/// The backend for the users that are stored in the cluster metadata.
 package struct InternalAuthenticator: Authenticator {
     package init() {}
 

@@ -2,7 +2,6 @@ import AMQP
 package import Primitives
 import Topology
 
-/// What a client presents to prove who it is.
 package enum Credentials: Sendable {
     /// A password, or a token in its place.
     case password(user: String, [UInt8])

@@ -9,13 +9,12 @@ package struct LoginOptions: Sendable {
     package var mechanisms: Set<AuthenticationMechanism> = [.plain, .amqplain]
     /// The part of a client's certificate that is the user's name.
     package var certificateName = CertificateLogin.distinguishedName
-    /// The users that may connect only from this machine.
     package var loopbackUsers: Set<String> = ["guest"]
     /// `default_user`, if it is set.
     package var configuredUser: String?
     /// Whether `guest` gets `loopbackTag`, however it is created.
     package var limitsNewGuest = false
-    /// Limits a stored user to loopback, unless it is the `configuredUser`. It marks a `guest` whom nobody asked for.
+    /// A tag that restricts a stored user to loopback, unless it is the `configuredUser`. It marks a default `guest`.
     package static let loopbackTag = "warren-loopback-only"
     /// The frame size that protocols must accept before a login, if a backend's credentials can be large.
     package var frameSize: UInt32 = 0
@@ -23,7 +22,7 @@ package struct LoginOptions: Sendable {
     /// Why the user cannot connect from another machine; nil if it can.
     func refusal(ofRemote principal: Principal, in topology: Topology) -> LoginRefusal? {
         let name = principal.name
-        // A directory ignores the letter case of a name, so another spelling must not lift the restriction.
+        // Directory servers such as LDAP ignore case, so another spelling must not bypass the restriction.
         let isListed =
             principal.authorization != nil && loopbackUsers.contains { $0.lowercased() == name.lowercased() }
         return isListed ? .notLoopback : refusal(ofRemote: name, in: topology)

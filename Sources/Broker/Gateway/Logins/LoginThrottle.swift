@@ -8,7 +8,6 @@ package import Primitives
 package struct LoginThrottle: Sendable {
     /// The number of wrong passwords that cause no lockout.
     package static let freeGuesses = 5
-    /// The duration of the first lockout.
     package static let shortestPause = Interval.seconds(1)
     package static let longestPause = Interval.seconds(60)
     /// The failure count is reset this long after the last guess.
@@ -16,7 +15,7 @@ package struct LoginThrottle: Sendable {
     /// The most pairs of address and user that are tracked. At the limit, the older half is evicted.
     package static let limit = 10_000
 
-    private struct Guesser: Sendable {
+    private struct FailureRecord: Sendable {
         var guesses = 0
         /// Hashes of the last passwords, `freeGuesses` at most.
         var recent: [Int] = []
@@ -25,44 +24,44 @@ package struct LoginThrottle: Sendable {
     }
 
     /// Keyed by a hash of the address and the user, because a name may be long.
-    private var guessers: [Int: Guesser] = [:]
-    package var count: Int { guessers.count }
+    private var records: [Int: FailureRecord] = [:]
+    package var count: Int { records.count }
 
     package init() {}
 
     /// The remaining lockout of `user` from `host`; nil if a login may be attempted.
     package func pause(user: String, host: String, now: Instant) -> Interval? {
-        guard let guesser = guessers[LoginThrottle.key(user, host)], guesser.pausedUntil > now else { return nil }
-        return guesser.pausedUntil - now
+        guard let record = records[LoginThrottle.key(user, host)], record.pausedUntil > now else { return nil }
+        return record.pausedUntil - now
     }
 
     package mutating func failed(user: String, host: String, password: [UInt8], now: Instant) {
         let key = LoginThrottle.key(user, host)
-        var guesser = guessers[key] ?? Guesser(last: now)
-        if now - guesser.last > LoginThrottle.memory { guesser = Guesser(last: now) }
+        var record = records[key] ?? FailureRecord(last: now)
+        if now - record.last > LoginThrottle.memory { record = FailureRecord(last: now) }
         let guess = password.hashValue
-        guard !guesser.recent.contains(guess) else { return }
-        if guesser.recent.count == LoginThrottle.freeGuesses { guesser.recent.removeFirst() }
-        guesser.recent.append(guess)
-        guesser.guesses += 1
-        guesser.last = now
-        let excess = guesser.guesses - LoginThrottle.freeGuesses
+        guard !record.recent.contains(guess) else { return }
+        if record.recent.count == LoginThrottle.freeGuesses { record.recent.removeFirst() }
+        record.recent.append(guess)
+        record.guesses += 1
+        record.last = now
+        let excess = record.guesses - LoginThrottle.freeGuesses
         if excess > 0 {
             let doubled = Interval(nanoseconds: LoginThrottle.shortestPause.nanoseconds << min(excess - 1, 10))
-            guesser.pausedUntil = now + min(doubled, LoginThrottle.longestPause)
+            record.pausedUntil = now + min(doubled, LoginThrottle.longestPause)
         }
-        if guessers[key] == nil && guessers.count >= LoginThrottle.limit { evictEntries() }
-        guessers[key] = guesser
+        if records[key] == nil && records.count >= LoginThrottle.limit { evictEntries() }
+        records[key] = record
     }
 
     /// Resets the failure count after a correct password.
     package mutating func succeeded(user: String, host: String) {
-        guessers[LoginThrottle.key(user, host)] = nil
+        records[LoginThrottle.key(user, host)] = nil
     }
 
     private mutating func evictEntries() {
-        let median = guessers.values.map(\.last).sorted()[guessers.count / 2]
-        guessers = guessers.filter { $0.value.last > median }
+        let median = records.values.map(\.last).sorted()[records.count / 2]
+        records = records.filter { $0.value.last > median }
     }
 
     private static func key(_ user: String, _ host: String) -> Int {

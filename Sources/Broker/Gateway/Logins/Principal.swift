@@ -6,7 +6,6 @@ package import Topology
 /// All protocols and the HTTP API ask the principal what a client may do. They never look its name up in the metadata,
 /// because a user of an external backend is not there, and a stored user of the same name is someone else.
 package struct Principal: Hashable, Sendable {
-    /// Where a principal's permissions come from.
     package enum Grants: Hashable, Sendable {
         /// The cluster's metadata, so that a change takes effect on open connections.
         case stored
@@ -77,12 +76,12 @@ package struct Principal: Hashable, Sendable {
         (grants == .stored ? topology.user(name)?.tags ?? [] : tags).contains(tag)
     }
 
-    /// Returns whether this is the user that the metadata store under `user`.
+    /// Returns whether this is the user that is stored in the metadata under this name.
     package func isStoredUser(_ user: String) -> Bool { grants == .stored && name.hasSameBytes(as: user) }
 }
 
-/// The form in which an HTTP request's principal travels to other nodes, which list only what it may see. Nodes of
-/// earlier releases read `name` and `tags`.
+/// The encoding in which an HTTP request's principal is sent to other nodes, so that they list only what it may see.
+/// Nodes of earlier releases read `name` and `tags`.
 extension Principal: Codable {
     private enum CodingKeys: CodingKey {
         case name, tags
@@ -108,7 +107,7 @@ extension Principal: Codable {
         switch grants {
         case .stored: break
         case .issued(let permissions, _): try fields.encode(permissions.map(\.vhost), forKey: .vhosts)
-        // The sender calls `listingVirtualHosts` first. Without a list, the principal would pass for a stored user.
+        // The sender calls `listingVirtualHosts` first. Without a list, the principal would decode as a stored user.
         case .external: try fields.encode([String](), forKey: .vhosts)
         }
     }

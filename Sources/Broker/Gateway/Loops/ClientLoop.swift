@@ -126,7 +126,7 @@ final class ClientLoop {
 }
 
 extension ClientLoop: BrokerNode {
-    /// Only the main loop knows, and answers with an event. A member that is merely up may be cut off from the leader.
+    /// Only the main loop knows leaders; it answers with an event. Guessing could pick a member that is cut off.
     func leader(of group: GroupID) -> (node: NodeID?, term: Term) {
         if gateway?.planted(.guessesLeader) == true, let members = topology.queue(group: group)?.members,
             !members.contains(nodeID)
@@ -187,7 +187,7 @@ extension ClientLoop: BrokerNode {
     func isLinked(_ node: NodeID) -> Bool { peers.linked.contains(node) }
     func hasEnded(_ node: NodeID) -> Bool { peers.ended.contains(node) }
 
-    // Only the main loop sends to other loops, measures resources and gets the peers' reports.
+    // These do nothing here: only the main loop sends to other loops, measures resources and gets peers' reports.
     func setBackedUp(loop: UInt16, _ isBackedUp: Bool) {}
     func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {}
     func setAlarmedNodes(_ nodes: [NodeID]) {}

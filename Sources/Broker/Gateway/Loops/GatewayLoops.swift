@@ -4,7 +4,6 @@ package import Primitives
 /// Distributes a node's events to the gateways of all its event loops. The main loop's gateway receives each event
 /// immediately. The others receive them at the end of the tick, in the same order.
 package final class GatewayLoops {
-    /// The gateway of the main loop. That loop also hosts replicas.
     package let main: GatewayLoop
     private let mainLoop: any LoopExecutor
     /// The channels to the other loops. Loop N is at index N - 1.
@@ -90,7 +89,7 @@ package final class GatewayLoops {
         case .leaderMessage(_, _, _, let loop?):
             if loop == 0 { main.receive(event) } else { channel(to: loop)?.post(.node(event)) }
         case .gatewayMessage(_, _, let loop):
-            // A reply address can name a loop that this node had before a restart. The main loop answers for it that
+            // A reply address can name a loop that this node had before a restart. The main loop then answers that
             // there is no such channel.
             if let channel = channel(to: loop) { channel.post(.node(event)) } else { main.receive(event) }
         case .tick, .nodeUp, .nodeDown, .peerLinkReset:
@@ -112,7 +111,7 @@ package final class GatewayLoops {
         }
     }
 
-    /// Sends the other loops what has changed about the nodes, ahead of `event`.
+    /// Sends changed peer states to the other loops, before `event`.
     private func sharePeers(with event: GatewayEvent) {
         guard !channels.isEmpty else { return }
         let node = main.node
@@ -129,7 +128,6 @@ package final class GatewayLoops {
         broadcast(.peers(peers))
     }
 
-    /// Tells all loops the state of the node's lease.
     package func setLease(_ status: LeaseStatus) {
         broadcast(.lease(status))
         main.lease.update(status)
@@ -138,7 +136,7 @@ package final class GatewayLoops {
     /// Calls `answer` once every loop has applied the topology that the main loop has now. A client that is told of a
     /// change may rely on it at once through another connection, on any loop.
     package func whenAllApplied(_ answer: @escaping () -> Void) {
-        // An answer waits only if a loop has yet to report, because that report is what causes the next flush.
+        // Queue the callback only if a loop has yet to report, because only that report triggers the next flush.
         if answers.isEmpty && haveAllApplied(sentSteps) { answer() } else { answers.append((sentSteps, answer)) }
     }
 

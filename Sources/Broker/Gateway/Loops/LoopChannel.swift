@@ -15,9 +15,9 @@ final class LoopChannel {
     /// The messages that wait for capacity on each peer link, in order. Bounded by `ClientLoop.window`.
     private var held: [NodeID: Ring<OutboundMessage>] = [:]
     /// The bytes sent or dropped for each destination node that have not been reported to the client loop.
-    private var taken: [NodeID: Int] = [:]
-    /// The `inTransit` from which this node's leaders stop. The loop cannot pause a slow client's deliveries until it
-    /// has caught up with them.
+    private var released: [NodeID: Int] = [:]
+    /// At this value of `inTransit`, this node's leaders stop delivering to the loop. The loop cannot pause a slow
+    /// client's deliveries until it has processed those in transit.
     private let deliveryWindow: Int
     /// The bytes from this node's leaders that the client loop is not known to have handled.
     private var inTransit = 0 {
@@ -82,10 +82,10 @@ final class LoopChannel {
     /// Sends the buffered events to the client loop at the end of a tick.
     func flush() {
         guard !isStopped else { return }
-        let isDue = !events.isEmpty || taken.contains { $0.value >= ClientLoop.window / 2 }
+        let isDue = !events.isEmpty || released.contains { $0.value >= ClientLoop.window / 2 }
         guard isDue else { return }
-        for (node, bytes) in taken.sorted(by: { $0.key < $1.key }) { events.append(.taken(bytes, for: node)) }
-        taken.removeAll(keepingCapacity: true)
+        for (node, bytes) in released.sorted(by: { $0.key < $1.key }) { events.append(.taken(bytes, for: node)) }
+        released.removeAll(keepingCapacity: true)
         let batch = events
         events = []
         client.execute { $0?.receive(batch) }
@@ -159,6 +159,6 @@ final class LoopChannel {
     private func count(_ outbound: OutboundMessage, for node: NodeID) {
         if case .marker = outbound { events.append(.markerPassed(node)) }
         let bytes = outbound.byteCount
-        if bytes > 0 { taken[node, default: 0] += bytes }
+        if bytes > 0 { released[node, default: 0] += bytes }
     }
 }

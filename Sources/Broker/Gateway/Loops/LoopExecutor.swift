@@ -8,7 +8,6 @@ package protocol LoopExecutor: Sendable {
     func execute(_ task: @escaping @Sendable () -> Void)
     /// Runs an action on this loop after a delay. It must be called on this loop.
     func schedule(after delay: Interval, _ action: @escaping () -> Void)
-    /// The current time of the monotonic clock.
     var instant: Instant { get }
     var wallTime: WallTime { get }
     /// See ``BrokerNode/newSecret()``.

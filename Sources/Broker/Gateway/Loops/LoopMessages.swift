@@ -18,13 +18,13 @@ enum LoopEvent: Sendable {
     /// The main loop has reached the oldest `OutboundMessage.marker` for a node.
     case markerPassed(NodeID)
     case alarms(ClusterAlarms)
-    /// The node's lease. It follows the topology that its grants require.
+    /// The node's lease. It is sent after the topology changes that its grants require.
     case lease(LeaseStatus)
     /// What the main loop knew of the other nodes when it handled the events that follow.
     case peers(PeerStates)
 }
 
-/// The main loop's answers to the questions of `BrokerNode` about other nodes.
+/// The main loop's view of the other nodes, from which a client loop answers the `BrokerNode` queries.
 struct PeerStates: Equatable, Sendable {
     var members: [NodeID] = []
     var up: [NodeID] = []
@@ -36,7 +36,6 @@ struct PeerStates: Equatable, Sendable {
 enum LoopRequest: Sendable {
     case send(OutboundMessage, to: NodeID, PeerLinkEpoch)
     case propose(UInt64, TopologyCommand)
-    /// Acknowledges that one `LoopEvent.topology` was applied.
     case topologyApplied
     /// Acknowledges the bytes of a `LoopEvent.delivered`.
     case received(Int)
@@ -65,14 +64,12 @@ extension GatewayEvent {
 
 /// A message from a client loop to this node or another one.
 enum OutboundMessage: Sendable {
-    /// For the leader of a queue.
     case client(ClientMessage, group: GroupID)
     /// For the gateway of the node's event loop with this number.
     case gateway(Bytes, loop: UInt16)
     /// A marker goes to no node. The main loop reports when it has sent or dropped the messages before it.
     case marker
 
-    /// Bytes of commands and bodies.
     var byteCount: Int {
         switch self {
         case .client(.commands(let commands), _): commands.batch.byteCount

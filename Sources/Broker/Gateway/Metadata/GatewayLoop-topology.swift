@@ -1,14 +1,14 @@
 import Primitives
 package import Topology
 
-/// Follows the metadata on one event loop.
+/// Receives the metadata changes on one event loop.
 package protocol TopologyObserver: AnyObject {
     func topologyChanged(_ changes: [TopologyChange])
 }
 
-/// The work that an event loop does for the metadata, besides its clients' requests.
+/// An event loop's caches and background work that depend on the metadata.
 package struct MetadataWork {
-    /// Changes that must happen and could not be proposed yet.
+    /// Required changes whose proposal failed and will be retried.
     var cleanups: [TopologyCommand] = []
     fileprivate var effectiveArguments: [GroupID: TopologyArguments] = [:]
     let filters = SubscriptionFilters()
@@ -16,7 +16,7 @@ package struct MetadataWork {
 }
 
 extension GatewayLoop {
-    /// For work that is done for each message. The topology's own method matches the queue against every policy.
+    /// Cached for the message path, because the topology's own method matches the queue against every policy.
     func effectiveArguments(of queue: QueueRecord) -> TopologyArguments {
         if let known = metadataWork.effectiveArguments[queue.group] { return known }
         let arguments = node.topology.effectiveArguments(of: queue)
@@ -67,20 +67,20 @@ extension GatewayLoop {
         }
     }
 
-    private func endForbiddenConsumers(where isConcerned: (GatewayConnection) -> Bool) {
-        for connection in sortedConnections(where: isConcerned) { connection.permissionsChanged() }
+    private func endForbiddenConsumers(where isAffected: (GatewayConnection) -> Bool) {
+        for connection in sortedConnections(where: isAffected) { connection.permissionsChanged() }
     }
 
     package func closeConnections(named name: String, reason: String) {
         close(reason) { $0.endpoints.name == name }
     }
 
-    private func close(_ reason: String, where isMeant: (GatewayConnection) -> Bool) {
-        for connection in sortedConnections(where: isMeant) { connection.shutDown(reason) }
+    private func close(_ reason: String, where matches: (GatewayConnection) -> Bool) {
+        for connection in sortedConnections(where: matches) { connection.shutDown(reason) }
     }
 
-    private func sortedConnections(where isMeant: (GatewayConnection) -> Bool) -> [GatewayConnection] {
-        connections.values.filter(isMeant).sorted { $0.id < $1.id }
+    private func sortedConnections(where matches: (GatewayConnection) -> Bool) -> [GatewayConnection] {
+        connections.values.filter(matches).sorted { $0.id < $1.id }
     }
 }
 

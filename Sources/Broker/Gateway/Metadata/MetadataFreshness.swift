@@ -10,7 +10,7 @@ package struct MetadataAge {
 struct MetadataFreshness {
     fileprivate var startedChecks: UInt64 = 0
     private var confirmed: UInt64 = 0
-    /// The route generation. It increases whenever a change may have created a new route.
+    /// Increases whenever a change may have created a new route.
     private(set) var routeGeneration: UInt64 = 0
     /// Incremented on every topology change. A cached route is valid for one generation.
     var topologyGeneration: UInt64 = 1

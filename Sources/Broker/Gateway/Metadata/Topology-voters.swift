@@ -2,7 +2,7 @@ package import Primitives
 package import Topology
 
 extension Topology {
-    /// Leaves out the nodes that `warren recover` removed from the quorum, unless that leaves none.
+    /// Omits the nodes that `warren recover` removed from the quorum, unless no node would remain.
     package func voters(among members: [NodeID]) -> [NodeID] {
         let remaining = members.filter { store(of: $0)?.isAwaited != true }
         return remaining.isEmpty ? members : remaining

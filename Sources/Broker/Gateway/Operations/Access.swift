@@ -9,7 +9,6 @@ package struct Access {
     let connection: GatewayConnection?
     private let requester: Principal?
 
-    /// For a request without a connection.
     package init(_ gateway: GatewayLoop, _ principal: Principal, vhost: String) {
         self.gateway = gateway
         self.vhost = vhost
@@ -59,7 +58,7 @@ package struct Access {
 
     // MARK: Permissions
 
-    /// Whether the user may store messages with any `user_id` and address. An administrator can do so with a restore.
+    /// Whether the user may store messages with any `user_id` and address. Administrators could anyway, by a restore.
     package var mayImpersonate: Bool {
         principal.hasTag("impersonator", topology) || principal.hasTag("administrator", topology)
     }
@@ -73,7 +72,7 @@ package struct Access {
     func decision(_ kind: PermissionKind, _ resource: PermissionRequest.ResourceKind, _ name: String) -> AccessDecision
     {
         let principal = principal
-        // It has messages of all delayed-message exchanges, whatever the user may read.
+        // The delay queue holds the messages of all delayed-message exchanges, including those the user may not read.
         if resource == .queue, name == QueueRecord.delayQueueName, !principal.hasTag("administrator", topology) {
             return AccessDecision(isAllowed: false)
         }
@@ -193,7 +192,7 @@ package struct Access {
         whenDecided(checks, done, rounds: Access.roundLimit)
     }
 
-    /// More rounds than any operation needs, unless its answers are forgotten faster than they come.
+    /// Ends the retries if answers are evicted from the cache faster than they arrive. No operation needs this many.
     static let roundLimit = 256
 
     private func whenDecided(_ checks: @escaping () -> Void, _ done: @escaping () -> Void, rounds: Int) {
@@ -217,7 +216,7 @@ package struct Access {
 /// The identifier of an MQTT client, which topic permissions may refer to.
 package final class ClientIdentifier {
     package let text: String
-    /// The permissions that were last compiled for it. An optional would take their space in every connection.
+    /// The permissions last compiled for this client. An array, because an optional would enlarge every connection.
     private var compiled: [(general: TopicPermissions, own: TopicPermissions)] = []
 
     package init(_ text: String) { self.text = text }

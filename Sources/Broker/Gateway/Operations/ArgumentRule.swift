@@ -10,7 +10,6 @@ package enum ArgumentRule: Sendable {
     case name
     case word([String])
     case flag
-    /// A `StreamAge`.
     case age
 
     /// The rules by argument name. Unknown arguments are accepted and ignored.

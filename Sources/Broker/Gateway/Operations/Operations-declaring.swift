@@ -7,7 +7,6 @@ package struct QueueRequest: Sendable {
     /// Empty if the broker is to generate the name.
     var name: String
     var durable: Bool
-    /// Whether the queue belongs to the declaring connection.
     var exclusive: Bool
     var autoDelete: Bool
     var arguments: FieldTable
@@ -74,7 +73,7 @@ extension Operations {
                     try access.check(.read, queue: request.name)
                     try access.check(.write, exchange: exchange)
                 } catch {
-                    return try declareAgain(request, error, answer)
+                    return try redeclare(request, error, answer)
                 }
             }
             // Local metadata may still list another connection's deleted queue, so the cluster decides conflicts.
@@ -82,18 +81,18 @@ extension Operations {
                 existing.isExclusive == request.exclusive, existing.isTransient == arguments.isTransient,
                 difference(of: existing, from: request) == nil, !existing.losesClassicDefaults(to: arguments.arguments),
                 !isOnUnreachableNode(existing)
-            else { return make(request, arguments, answer) }
+            else { return create(request, arguments, answer) }
             describe(existing, request, arguments, retry: TakeoverRetry(), answer)
         }
     }
 
-    /// A node-local queue that does not respond may have died with its node. Declaring it to the cluster tells.
+    /// An unresponsive node-local queue may have been lost with its node. Proposing the declaration finds out.
     private func describe(
         _ record: QueueRecord, _ request: QueueRequest, _ arguments: QueueArguments, retry: TakeoverRetry,
         _ answer: @escaping Answer<DeclaredQueue>
     ) {
-        let takeOver = { make(request, arguments, retry: retry, silent: record.group, answer) }
-        describe(record, answer, ifSilent: record.isTransient ? takeOver : nil) { make(request, arguments, answer) }
+        let takeOver = { create(request, arguments, retry: retry, silent: record.group, answer) }
+        describe(record, answer, onTimeout: record.isTransient ? takeOver : nil) { create(request, arguments, answer) }
     }
 
     private func isOnUnreachableNode(_ queue: QueueRecord) -> Bool {
@@ -101,7 +100,7 @@ extension Operations {
     }
 
     /// - Parameter silent: a queue that has just failed to report its counts, and is not asked again.
-    private func make(
+    private func create(
         _ request: QueueRequest, _ arguments: QueueArguments, retry: TakeoverRetry = TakeoverRetry(),
         silent: GroupID? = nil, _ answer: @escaping Answer<DeclaredQueue>
     ) {
@@ -114,7 +113,7 @@ extension Operations {
         gateway.node.propose(command) { result in
             guard isAwaited() else { return }
             if case .success(let outcome) = result, !retry.isExhausted, isHeldByLostClient(outcome) {
-                return retry.schedule(for: self) { make(request, arguments, retry: $0, silent: silent, answer) }
+                return retry.schedule(for: self) { create(request, arguments, retry: $0, silent: silent, answer) }
             }
             switch result {
             case .success(.inequivalent(let difference))
@@ -122,7 +121,7 @@ extension Operations {
                 // The queue was created concurrently. A declaration without a type accepts the existing type.
                 var arguments = arguments
                 arguments.arguments = TopologyArguments(request.arguments)
-                make(request, arguments, answer)
+                create(request, arguments, answer)
             // A new queue is empty, so answer before it has a leader. Later operations wait for the election.
             case .success(.queue(let record, created: true)): reply(record, .empty, isNew: true, answer)
             case .success(.queue(let record, created: false)):
@@ -132,37 +131,39 @@ extension Operations {
                     return refuse(.conflict(difference.description), request, arguments, answer)
                 }
                 guard record.group == silent else { return describe(record, request, arguments, retry: retry, answer) }
-                describeSilent(record, answer) { make(request, arguments, answer) }
+                describeUnresponsive(record, answer) { create(request, arguments, answer) }
             case .success(.inequivalent(let difference)):
                 refuse(.conflict(difference.description), request, arguments, answer)
             case .success(let outcome): answer(.failure(Refusal(outcome) ?? .unavailable("unexpected outcome")))
             // The queue exists, so the client waits for the metadata as it does for any unresponsive queue.
             case .failure where silent != nil:
-                retry.schedule(for: self) { make(request, arguments, retry: $0, silent: silent, answer) }
+                retry.schedule(for: self) { create(request, arguments, retry: $0, silent: silent, answer) }
             case .failure: answer(.failure(.noMetadata))
             }
         }
     }
 
-    /// Refuses a declaration that differs from the existing queue, unless that has lost its last consumer and is about
-    /// to be deleted.
+    /// Refuses a declaration that differs from the existing queue, unless that queue has lost its last consumer and is
+    /// about to be deleted.
     private func refuse(
         _ refusal: Refusal, _ request: QueueRequest, _ arguments: QueueArguments,
         _ answer: @escaping Answer<DeclaredQueue>
     ) {
-        guard let existing = topology.queue(request.name, vhost: vhost) else { return make(request, arguments, answer) }
-        // Asking a queue would restart its expiry.
+        guard let existing = topology.queue(request.name, vhost: vhost) else {
+            return create(request, arguments, answer)
+        }
+        // A count request would restart the queue's expiry timer.
         guard existing.autoDelete, gateway.queues.hasLiveMajority(existing.group),
             topology.effectiveArguments(of: existing)["expires"] == nil
         else { return answer(.failure(refusal)) }
         gateway.queues.counts(of: existing) { counted in
             guard isAwaited() else { return }
-            if counted == .queueGone { make(request, arguments, answer) } else { answer(.failure(refusal)) }
+            if counted == .queueGone { create(request, arguments, answer) } else { answer(.failure(refusal)) }
         }
     }
 
-    /// Whether a declaration has met a queue that is likely to be deleted soon, or has just been. The declaration
-    /// itself tells the metadata's leader that the name is wanted.
+    /// Whether the declaration found a queue that is likely to be deleted soon, or has just been. The declaration
+    /// itself tells the metadata leader that a client wants the name.
     private func isHeldByLostClient(_ outcome: TopologyOutcome) -> Bool {
         if let queue = topology.existingQueue(foundBy: outcome) { return isOnUnreachableNode(queue) }
         if case .locked = outcome { return true }
@@ -171,7 +172,7 @@ extension Operations {
 
     /// Handles a declaration by a user who may not create the queue. It succeeds if an equivalent queue exists, so that
     /// applications with few permissions can redeclare queues that others created, as in RabbitMQ (`rabbit_channel`).
-    private func declareAgain(
+    private func redeclare(
         _ request: QueueRequest, _ refusal: Refusal, _ answer: @escaping Answer<DeclaredQueue>
     ) throws(Refusal) {
         try checkCurrent()
@@ -195,14 +196,15 @@ extension Operations {
 
     /// - Parameter ifGone: called if the queue is deleted meanwhile, for example by auto-delete.
     private func describe(
-        _ record: QueueRecord, _ answer: @escaping Answer<DeclaredQueue>, ifSilent: (() -> Void)? = nil,
+        _ record: QueueRecord, _ answer: @escaping Answer<DeclaredQueue>, onTimeout: (() -> Void)? = nil,
         ifGone: @escaping () -> Void
     ) {
         gateway.queues.counts(of: record) { counted in
             guard isAwaited() else { return }
             switch counted {
             case .queueGone: ifGone()
-            case .timeout: if let ifSilent { ifSilent() } else { describeSilent(record, answer, ifGone: ifGone) }
+            case .timeout:
+                if let onTimeout { onTimeout() } else { describeUnresponsive(record, answer, ifGone: ifGone) }
             case .counts(let counts): reply(record, counts, isNew: false, answer)
             }
         }
@@ -210,7 +212,7 @@ extension Operations {
 
     /// Answers for an unresponsive queue after a metadata check: if it was deleted, later publishes would be confirmed
     /// as unroutable. On a channel, a queue with `expires` is asked again, as only its leader restarts that timer.
-    private func describeSilent(
+    private func describeUnresponsive(
         _ record: QueueRecord, _ answer: @escaping Answer<DeclaredQueue>, ifGone: @escaping () -> Void
     ) {
         gateway.confirmMetadata { isKnown in

@@ -27,7 +27,7 @@ extension Operations {
 
     package func findExchange(_ name: String, _ answer: @escaping Answer<Void>) {
         attempt(answer) { () throws(Refusal) in
-            let name = try ownName(exchange: name)
+            let name = try checkedName(exchange: name)
             try access.checkAny(name, .exchange(name, vhost: vhost))
             guard topology.exchange(name, vhost: vhost) != nil else { throw .missing(.exchange(name, vhost: vhost)) }
             answer(.success(()))
@@ -39,7 +39,7 @@ extension Operations {
             guard let type = ExchangeType(rawValue: request.type) else {
                 throw .invalid("unknown exchange type '\(request.type)'")
             }
-            let name = try ownName(exchange: request.name)
+            let name = try checkedName(exchange: request.name)
             try access.check(.configure, exchange: name)
             let existing = topology.exchange(name, vhost: vhost)
             if existing == nil { try Operations.checkNotReserved("exchange", name) }
@@ -69,7 +69,7 @@ extension Operations {
 
     package func deleteExchange(_ name: String, ifUnused: Bool, _ answer: @escaping Answer<Void>) {
         attempt(answer) { () throws(Refusal) in
-            let name = try ownName(exchange: name)
+            let name = try checkedName(exchange: name)
             guard !ExchangeRecord.isReserved(name) else {
                 throw .reserved("deletion of system \(TopologyResource.exchange(name, vhost: vhost)) not allowed")
             }
@@ -79,7 +79,7 @@ extension Operations {
     }
 
     /// Normalizes an exchange name. Rejects the default exchange, which cannot be declared, bound or deleted.
-    private func ownName(exchange name: String) throws(Refusal) -> String {
+    private func checkedName(exchange name: String) throws(Refusal) -> String {
         let name = access.plain(exchange: name)
         guard !name.isEmpty else { throw .reserved("operation not permitted on the default exchange") }
         return name
@@ -113,7 +113,7 @@ extension Operations {
     private func checked(_ asked: Binding) throws(Refusal) -> Binding {
         var binding = asked
         binding.vhost = vhost
-        binding.source = try ownName(exchange: asked.source)
+        binding.source = try checkedName(exchange: asked.source)
         switch asked.destination {
         case .queue(let name):
             let name = access.plain(queue: name)
@@ -125,7 +125,7 @@ extension Operations {
             if let record = topology.queue(name, vhost: vhost) { try access.checkExclusive(record) }
             binding.destination = .queue(name)
         case .exchange(let name):
-            let name = try ownName(exchange: name)
+            let name = try checkedName(exchange: name)
             try access.check(.write, exchange: name)
             try access.check(.read, exchange: binding.source)
             binding.destination = .exchange(name)

@@ -12,7 +12,6 @@ package struct FetchedMessage {
     package let redelivered: Bool
     /// The number of ready messages left in the queue.
     package let remaining: UInt64
-    /// The encoded property flags and property list to send to the client.
     package let properties: Bytes
     /// The envelope in the format of AMQP 0-9-1.
     fileprivate let message: Bytes
@@ -24,11 +23,10 @@ package struct FetchedMessage {
     }
 }
 
-/// The parts of a message that a channel holds.
+/// A message that `Operations.take` has fetched, and that its channel holds until it is settled.
 package struct TakenMessage: Sendable {
     package let exchange: Bytes
     package let routingKey: Bytes
-    /// The encoded property flags and property list.
     package let properties: Bytes
     package let body: Bytes
     package let redelivered: Bool
@@ -59,7 +57,7 @@ extension Operations {
                     "cannot obtain access to locked \(TopologyResource.queue(record.name, vhost: vhost)). basic.get "
                         + "operations are not supported by quorum queues with single active consumer")
             }
-            get(record, channel.session(for: record.group), autoAck: autoAck, passed: [], answer, ifGone: ifGone)
+            get(record, channel.session(for: record.group), autoAck: autoAck, skipped: [], answer, ifGone: ifGone)
         }
     }
 
@@ -79,11 +77,11 @@ extension Operations {
     }
 
     private func get(
-        _ record: QueueRecord, _ session: QueueSession, autoAck: Bool, passed: [UInt64],
+        _ record: QueueRecord, _ session: QueueSession, autoAck: Bool, skipped: [UInt64],
         _ answer: @escaping Answer<FetchedMessage?>, ifGone: @escaping () -> Void
     ) {
-        func end(_ got: FetchedMessage?, passed: [UInt64]) {
-            for number in passed { session.requeue(0, number...number, .unused) }
+        func end(_ got: FetchedMessage?, skipped: [UInt64]) {
+            for number in skipped { session.requeue(0, number...number, .unused) }
             answer(.success(got))
         }
         session.get(autoAck: autoAck) { result in
@@ -91,24 +89,24 @@ extension Operations {
             case .queueGone: ifGone()
             case .empty:
                 session.channel.earlierTraffic[record].emptyGets += 1
-                end(nil, passed: passed)
+                end(nil, skipped: skipped)
             case .message(let number, let history, let stored, let remaining):
-                guard isAwaited() else { return (passed + [number]).forEach { session.requeue(0, $0...$0, .unused) } }
+                guard isAwaited() else { return (skipped + [number]).forEach { session.requeue(0, $0...$0, .unused) } }
                 let converted = stored.withUnsafeBytes { bytes in
                     (try? MessageView(bytes)).flatMap { $0.format == .amqp091 ? nil : $0.amqp091Envelope() }
                 }
                 let message = converted ?? stored
                 guard let properties = readable(message, history, from: record, session) else {
-                    let passed = passed + [number]
-                    guard passed.count < Operations.skipLimit else { return end(nil, passed: passed) }
-                    return get(record, session, autoAck: autoAck, passed: passed, answer, ifGone: ifGone)
+                    let skipped = skipped + [number]
+                    guard skipped.count < Operations.skipLimit else { return end(nil, skipped: skipped) }
+                    return get(record, session, autoAck: autoAck, skipped: skipped, answer, ifGone: ifGone)
                 }
                 session.channel.earlierTraffic[record].countGet(autoAck: autoAck, redelivered: history.redelivered)
                 let got = FetchedMessage(
                     queue: record, session: session, number: number, redelivered: history.redelivered,
                     remaining: remaining, properties: properties, message: message,
                     original: converted == nil ? nil : stored)
-                end(got, passed: passed)
+                end(got, skipped: skipped)
             }
         }
     }
@@ -133,6 +131,6 @@ extension Operations {
 }
 
 extension DeliveryRecord {
-    /// The history without its counts, as a classic queue reports it.
+    /// The record without its delivery counts, as a classic queue reports it.
     package var uncounted: DeliveryRecord { DeliveryRecord(redelivered: redelivered, death: death) }
 }

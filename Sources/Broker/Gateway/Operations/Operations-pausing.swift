@@ -18,7 +18,6 @@ extension Operations {
     }
 }
 
-/// Pauses and resumes queues through their logs.
 package struct QueuePauser {
     private let gateway: GatewayLoop
 

@@ -59,7 +59,7 @@ extension Operations {
             switch outcome {
             case .sealed(let ready)?: delete(record, ready: ready, answer)
             case .inUse(let ready, _, let consumers)?:
-                answer(.failure(needed(record, ready: ready, consumers: consumers)))
+                answer(.failure(conditionFailure(record, ready: ready, consumers: consumers)))
             // The queue was deleted concurrently.
             case _?, nil: delete(record, ready: 0, answer)
             }
@@ -78,14 +78,14 @@ extension Operations {
             let consumers = conditions.contains(.ifUnused) ? counts.consumers : 0
             let ready = conditions.contains(.ifEmpty) ? counts.ready : 0
             guard consumers + ready == 0 else {
-                return answer(.failure(needed(record, ready: ready, consumers: consumers)))
+                return answer(.failure(conditionFailure(record, ready: ready, consumers: consumers)))
             }
             gateway.deleter.afterDeadLetters(record) { delete(record, ready: counts.ready, answer) }
         }
     }
 
     /// The refusal for a failed deletion condition, with RabbitMQ's text where one exists.
-    private func needed(_ record: QueueRecord, ready: UInt64, consumers: UInt64) -> Refusal {
+    private func conditionFailure(_ record: QueueRecord, ready: UInt64, consumers: UInt64) -> Refusal {
         let unready = "not empty: it has delayed, parked or unacknowledged messages"
         return .needed(
             .queue(record.name, vhost: vhost), objection: consumers > 0 ? "in use" : ready > 0 ? "not empty" : unready)

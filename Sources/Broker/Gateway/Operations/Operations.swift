@@ -47,8 +47,8 @@ package struct Operations {
         if mayBeBehind { throw .noMetadata }
     }
 
-    /// Takes the first step of an operation. It is taken again if its refusal may be due to stale metadata, or to a
-    /// permission that the user's backend has not been asked about.
+    /// Runs the first step of an operation. Retries it if its refusal may be due to stale metadata, or to a permission
+    /// that the user's login backend has not been asked about.
     func attempt<Value>(
         _ answer: @escaping Answer<Value>, rounds: Int = Access.roundLimit, _ step: @escaping () throws(Refusal) -> Void
     ) {
@@ -113,7 +113,6 @@ package struct Operations {
                 + "see `warren stream --help`")
     }
 
-    /// Rejects names with the reserved prefix `amq.`.
     static func checkNotReserved(_ kind: String, _ name: String) throws(Refusal) {
         guard name.utf8.starts(with: "amq.".utf8) else { return }
         throw .reserved("\(kind) name '\(name)' contains reserved prefix 'amq.*'")

@@ -7,7 +7,6 @@ struct QueueArguments {
     /// Whether the queue is node-local and ends with its node, as exclusive and auto-delete queues do.
     var isTransient: Bool
     var arguments: TopologyArguments
-    /// `x-quorum-initial-group-size`.
     var groupSize: Int?
     /// `x-queue-leader-locator` asks for the node with the fewest leaders.
     var isBalanced = false
@@ -60,7 +59,7 @@ struct QueueArguments {
         if isStream { try QueueArguments.checkStream(request, resource) }
         arguments = TopologyArguments(table)
         if let problem = arguments.problem { throw .invalid(problem) }
-        // The type then shows in the arguments, as in RabbitMQ, and stays when the default changes.
+        // As in RabbitMQ, the type is stored in the arguments, so it survives a change of the default.
         if let defaultType, declaredType == nil, isStream || (defaultType == .classic && !isTransient) {
             arguments = arguments.setting("x-queue-type", to: .string(defaultType.rawValue))
         }
@@ -69,7 +68,7 @@ struct QueueArguments {
     }
 
     /// Checks the arguments of message groups and delivery limits. An earlier release may have stored any value for
-    /// them, so an import skips this check, and those that `existing` has pass it.
+    /// them, so an import skips this check, and values that `existing` already has are accepted.
     mutating func checkWorkQueue(_ resource: TopologyResource, existing: QueueRecord?) throws(Refusal) {
         for field in arguments.fields {
             guard let key = WorkQueueKey(argument: field.name), existing?.arguments[field.name] != field.value else {
@@ -94,8 +93,8 @@ struct QueueArguments {
         }
     }
 
-    /// The feature without which some node would create an ordinary queue from the same declaration, or would route
-    /// messages past its selector.
+    /// The cluster feature that these arguments need and that is not enabled yet. Without it, some node would create an
+    /// ordinary queue, or would ignore the queue's selector.
     func missingFeature(in topology: Topology) -> ClusterFeature? {
         if isStream && !topology.isEnabled(.streams) { return .streams }
         if needsWorkQueues && !topology.isEnabled(.workQueues) { return .workQueues }

@@ -1,7 +1,7 @@
 import NodeTypes
 import Primitives
 
-/// Repeats a request for something that a client of an unreachable node holds, until the cluster has released it.
+/// Retries a request for a resource that a client of an unreachable node holds, until the cluster has released it.
 ///
 /// The request may come from that same client, which has reconnected to this node and must not be locked out by its own
 /// old connection.

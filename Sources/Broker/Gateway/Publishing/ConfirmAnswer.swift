@@ -42,8 +42,7 @@ package struct ConfirmAnswer: Hashable, Sendable {
     /// The publish numbers, which start at 1. Answers arrive in the order of completion, not of these numbers.
     package var tags: ClosedRange<UInt64>
     package var outcome: PublishOutcome
-    /// Whether this answer is cumulative: every publish up to `tag` is answered now. False for a single publish that
-    /// covers no earlier answer.
+    /// Whether this answer covers every publish up to `tag`. False for a single publish that covers no earlier answer.
     package var multiple = false
     /// Whether the next answer of the same ``Publisher/takeConfirms(_:)`` call is cumulative and has the same `isAck`.
     /// A protocol that knows only cumulative acks and nacks can skip this answer.

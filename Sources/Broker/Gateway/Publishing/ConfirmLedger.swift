@@ -10,21 +10,22 @@ package struct ConfirmLedger: Sendable {
     private var base: UInt64 = 1
     /// The publishes in `pending` that were answered out of order.
     private var answeredCount = 0
-    /// The unanswered publishes below `base`. They were taken out of `pending`, so that it need not keep later ones.
-    private var stragglers: [UInt64: UInt32] = [:]
-    private var completedStragglers: [UInt64] = []
-    /// Publishes that became complete since the last `drain` and were not the oldest then; in order of completion.
+    /// The unanswered publishes below `base`. They were moved out of `pending` so that it can drop later, answered
+    /// ones.
+    private var olderUnanswered: [UInt64: UInt32] = [:]
+    private var completedOlder: [UInt64] = []
+    /// Publishes that completed out of order since the last `drain`, in order of completion.
     private var completed: [ClosedRange<UInt64>] = []
     private var frontCompleted = false
-    /// Publishes answered by `basic.ack`.
+    /// The number of publishes that were answered with `basic.ack`.
     package private(set) var confirmedCount: UInt64 = 0
 
-    /// The most answered publishes that `pending` keeps, unless they are fewer than seven eighths of it.
+    /// `pending` is compacted when it has more answered publishes than this, and they exceed seven eighths of it.
     private static let answeredLimit = 1_024
     private static let answered: UInt32 = 1 << 31
-    /// At least one queue has answered without being deleted first.
+    /// Flag: at least one queue has stored the message.
     private static let stored: UInt32 = 1 << 30
-    /// The raw value of the first `PublishOutcome.Reason`, or 0.
+    /// The position of a 3-bit field with the raw value of the first `PublishOutcome.Reason`, or 0.
     private static let reasonShift: UInt32 = 27
     private static let reasonMask: UInt32 = 7 << reasonShift
     private static let countMask: UInt32 = (1 << reasonShift) - 1
@@ -32,11 +33,11 @@ package struct ConfirmLedger: Sendable {
     package init() {}
 
     package var next: UInt64 { base + UInt64(pending.count) }
-    package var unconfirmed: Int { pending.count - answeredCount + stragglers.count }
+    package var unconfirmed: Int { pending.count - answeredCount + olderUnanswered.count }
     /// Every publish below this number is answered.
-    package var oldest: UInt64 { stragglers.isEmpty ? base : stragglers.keys.min() ?? base }
-    func isAnswered(_ tag: UInt64) -> Bool { tag < base && (stragglers.isEmpty || stragglers[tag] == nil) }
-    package var hasAnswers: Bool { frontCompleted || !completed.isEmpty || !completedStragglers.isEmpty }
+    package var oldest: UInt64 { olderUnanswered.isEmpty ? base : olderUnanswered.keys.min() ?? base }
+    func isAnswered(_ tag: UInt64) -> Bool { tag < base && (olderUnanswered.isEmpty || olderUnanswered[tag] == nil) }
+    package var hasAnswers: Bool { frontCompleted || !completed.isEmpty || !completedOlder.isEmpty }
 
     /// Records a publish routed to `targets` queues and returns its number. Without targets it is complete immediately.
     @discardableResult package mutating func publish(targets: Int) -> UInt64 {
@@ -48,15 +49,15 @@ package struct ConfirmLedger: Sendable {
 
     /// Makes an incomplete publish wait for one more answer.
     mutating func addTarget(to tag: UInt64) {
-        if tag >= base && tag < next { pending[Int(tag - base)] += 1 } else { stragglers[tag]? += 1 }
+        if tag >= base && tag < next { pending[Int(tag - base)] += 1 } else { olderUnanswered[tag]? += 1 }
     }
 
-    /// One queue has answered the publishes of `tags`.
+    /// Records one queue's answer to the publishes in `tags`.
     ///
     /// - Parameter isStored: false when the queue was deleted instead. A publish that no queue stored is unroutable.
     package mutating func applied(_ tags: ClosedRange<UInt64>, isStored: Bool = true) {
         let flag = isStored ? ConfirmLedger.stored : 0
-        if tags.lowerBound < base { applied(toStragglers: tags.lowerBound...min(tags.upperBound, base - 1), flag) }
+        if tags.lowerBound < base { applied(toOlder: tags.lowerBound...min(tags.upperBound, base - 1), flag) }
         var run: ClosedRange<UInt64>?
         for tag in tags where tag >= base && tag < next {
             let index = Int(tag - base)
@@ -75,21 +76,22 @@ package struct ConfirmLedger: Sendable {
     }
 
     @inline(never)
-    private mutating func applied(toStragglers tags: ClosedRange<UInt64>, _ flag: UInt32) {
+    private mutating func applied(toOlder tags: ClosedRange<UInt64>, _ flag: UInt32) {
         for tag in tags {
-            guard let state = stragglers[tag], state & ConfirmLedger.countMask > 0 else { continue }
-            stragglers[tag] = (state - 1) | flag
-            if state & ConfirmLedger.countMask == 1 { completedStragglers.append(tag) }
+            guard let state = olderUnanswered[tag], state & ConfirmLedger.countMask > 0 else { continue }
+            olderUnanswered[tag] = (state - 1) | flag
+            if state & ConfirmLedger.countMask == 1 { completedOlder.append(tag) }
         }
     }
 
     /// Marks the publish `tag` as refused. It is answered once all its queues have answered, with the first reason.
     package mutating func refuse(_ tag: UInt64, _ reason: PublishOutcome.Reason) {
         let isPending = tag >= base && tag < next
-        guard let state = isPending ? pending[Int(tag - base)] : stragglers[tag], state & ConfirmLedger.reasonMask == 0
+        guard let state = isPending ? pending[Int(tag - base)] : olderUnanswered[tag],
+            state & ConfirmLedger.reasonMask == 0
         else { return }
         let refused = state | UInt32(reason.rawValue) << ConfirmLedger.reasonShift
-        if isPending { pending[Int(tag - base)] = refused } else { stragglers[tag] = refused }
+        if isPending { pending[Int(tag - base)] = refused } else { olderUnanswered[tag] = refused }
     }
 
     private static func outcome(_ state: UInt32) -> PublishOutcome {
@@ -100,7 +102,7 @@ package struct ConfirmLedger: Sendable {
     }
 
     private mutating func complete(_ tags: ClosedRange<UInt64>) {
-        if tags.lowerBound == base && stragglers.isEmpty {
+        if tags.lowerBound == base && olderUnanswered.isEmpty {
             frontCompleted = true
         } else if let last = completed.last, last.upperBound + 1 == tags.lowerBound {
             completed[completed.count - 1] = last.lowerBound...tags.upperBound
@@ -111,12 +113,12 @@ package struct ConfirmLedger: Sendable {
 
     /// Emits the answers for all completed publishes.
     package mutating func drain(_ emit: (ConfirmAnswer) -> Void) {
-        for tag in completedStragglers {
-            if let state = stragglers.removeValue(forKey: tag) { answerSingly(tag, state, emit) }
+        for tag in completedOlder {
+            if let state = olderUnanswered.removeValue(forKey: tag) { answerSingly(tag, state, emit) }
         }
-        if !completedStragglers.isEmpty { completedStragglers = [] }
-        // An answer for a range would also cover the stragglers.
-        if stragglers.isEmpty { drainFront(emit) }
+        if !completedOlder.isEmpty { completedOlder = [] }
+        // A cumulative answer would wrongly confirm the unanswered publishes below `base`.
+        if olderUnanswered.isEmpty { drainFront(emit) }
         frontCompleted = false
         guard !completed.isEmpty else { return }
         for range in completed where range.upperBound >= base {
@@ -141,7 +143,7 @@ package struct ConfirmLedger: Sendable {
     /// Advances `base` past all answered publishes, and keeps the unanswered ones before it as stragglers.
     private mutating func dropAnswered() {
         while answeredCount > 0, let state = pending.popFirst() {
-            if state & ConfirmLedger.answered == 0 { stragglers[base] = state } else { answeredCount -= 1 }
+            if state & ConfirmLedger.answered == 0 { olderUnanswered[base] = state } else { answeredCount -= 1 }
             base += 1
         }
     }
@@ -197,7 +199,7 @@ package struct PublishRuns: Sendable {
         }
     }
 
-    /// Removes everything up to sequence `through` and gives the publish numbers, a run at a time.
+    /// Removes the entries up to sequence number `through`, and emits their publish numbers as ranges.
     package mutating func applied(through: UInt64, _ emit: (ClosedRange<UInt64>) -> Void) {
         while let first = runs.first, first.sequence <= through {
             let taken = min(first.count, through - first.sequence + 1)

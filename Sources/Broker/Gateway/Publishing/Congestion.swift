@@ -16,9 +16,9 @@ extension Publisher {
     @inline(__always)
     package var mustSuspend: Bool { congestion.hasStalledQueue || connection.mustAwaitAlarm }
 
-    /// Calls `done` when the next message may follow, unless the channel has ended by then.
+    /// Calls `done` when the next message may be published, unless the channel has ended by then.
     ///
-    /// - Parameter size: the bytes of a message that waits, which count as the connection's held input.
+    /// - Parameter size: the size of the waiting message, which counts towards the connection's `HeldInput`.
     package func whenResumed(holding size: Int = 0, _ done: @escaping () -> Void) {
         pace.isSuspended = true
         let isReady = { [self, channel] in
@@ -47,7 +47,6 @@ extension Publisher {
 
     func isBlocked(on handle: QueueHandle) -> Bool { congestion.queues[ObjectIdentifier(handle)] != nil }
 
-    /// The queue has caught up.
     func unblock(from handle: QueueHandle) {
         if congestion.queues.removeValue(forKey: ObjectIdentifier(handle)) != nil { updateCongestion() }
     }

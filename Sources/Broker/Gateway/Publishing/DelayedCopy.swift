@@ -4,7 +4,7 @@ import Primitives
 import QuorumQueue
 package import Topology
 
-/// The copy of a client's message that goes to the delay queue.
+/// The copy of a client's message that goes to the delay queue, the internal queue behind delayed-message exchanges.
 final class DelayedCopy {
     let queue: GroupID
     /// An encoded `DelayedRoute`.
@@ -22,7 +22,7 @@ final class DelayedCopy {
     @inline(never)
     func publish(from publisher: Publisher, _ body: UnsafeRawBufferPointer, in session: QueueSession) -> UInt64 {
         var options = publisher.publish.options
-        // The targets check the ID, because a publisher may number the messages for each of them separately.
+        // Only the final target queues deduplicate by ID, because a publisher may number messages per queue.
         if !options.isLinked { options.publishingID = nil }
         return publisher.head.withUnsafeBytes { bytes in
             guard let view = try? MessageView(bytes), let scan = try? PropertyScan(view.properties) else {

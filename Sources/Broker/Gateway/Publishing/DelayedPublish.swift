@@ -9,7 +9,7 @@ import Topology
 struct DelayedPublish {
     enum Decision {
         case notDelayed
-        /// A lagging metadata replica may lack a binding, whose queue should have the message at once.
+        /// The local metadata may lack a binding whose queue should get the message immediately.
         case awaitMetadata
         case createDelayQueue
         case delayed(DelayedCopy, targets: [GroupID])

@@ -4,20 +4,20 @@ import QueueClient
 import QuorumQueue
 import Topology
 
-/// The progress of handing a publisher's held messages to their queues.
+/// Tracks the incremental sending of a publisher's `HeldPublishes` to their queues.
 ///
-/// First every message gets its publish number, and is returned or sent to its requester. Then the queues get their
-/// shares one after another, a batch at a time. A share that fits into one entry is one batch.
+/// First, every message gets its publish number, and is returned or sent as a direct reply if that applies. Then each
+/// queue gets its part of the messages, one batch at a time. A part that fits into one log entry is one batch.
 final class Distribution {
     private struct Cursor {
-        var share = 0
+        var part = 0
         var run = 0
         var offset = 0
     }
 
     /// Messages that go to one queue together.
     fileprivate struct Batch {
-        let share: HeldPublishes.Share
+        let part: HeldPublishes.Share
         var positions: [Int] = []
         var bytes = 0
         let beginsTransactionPart: Bool
@@ -28,7 +28,7 @@ final class Distribution {
     private let shares: [HeldPublishes.Share]
     /// Settles the transaction's acknowledgements, within the last batch.
     fileprivate let settle: (() -> Void)?
-    /// How many messages have their publish numbers, which are consecutive.
+    /// The number of messages that have been assigned publish numbers. The numbers are consecutive.
     fileprivate var numbered = 0
     /// The publish number of the first message; 0 if publishes are not confirmed.
     fileprivate var firstTag: UInt64 = 0
@@ -41,26 +41,26 @@ final class Distribution {
         self.settle = settle
     }
 
-    fileprivate var isComplete: Bool { numbered == messages.count && next.share == shares.count }
+    fileprivate var isComplete: Bool { numbered == messages.count && next.part == shares.count }
 
     fileprivate func takeBatch() -> Batch {
-        precondition(numbered == messages.count && next.share < shares.count)
-        var batch = Batch(share: shares[next.share], beginsTransactionPart: next.run == 0 && next.offset == 0)
-        while next.run < batch.share.runs.count {
-            let run = batch.share.runs[next.run]
+        precondition(numbered == messages.count && next.part < shares.count)
+        var batch = Batch(part: shares[next.part], beginsTransactionPart: next.run == 0 && next.offset == 0)
+        while next.run < batch.part.runs.count {
+            let run = batch.part.runs[next.run]
             let position = run.lowerBound + next.offset
             let size = messages[position].size
-            // The announcement has to share its batch with the messages that it is for.
-            let count = batch.positions.count + (batch.share.isAnnounced ? 2 : 1)
-            let overhead = batch.share.isAnnounced ? QueueClient.overhead(ofCommands: count) : 0
+            // The `TransactionPart` command must be in the same batch as the messages that it announces.
+            let count = batch.positions.count + (batch.part.isAnnounced ? 2 : 1)
+            let overhead = batch.part.isAnnounced ? QueueClient.overhead(ofCommands: count) : 0
             let fits = batch.bytes + size + overhead <= EntryHeader.sizeLimit && count <= EntryHeader.commandLimit
             guard fits || batch.positions.isEmpty else { return batch }
             batch.positions.append(position)
             batch.bytes += size
             next.offset += 1
-            if next.offset == run.count { next = Cursor(share: next.share, run: next.run + 1) }
+            if next.offset == run.count { next = Cursor(part: next.part, run: next.run + 1) }
         }
-        next = Cursor(share: next.share + 1)
+        next = Cursor(part: next.part + 1)
         batch.endsTransactionPart = true
         return batch
     }
@@ -88,7 +88,7 @@ extension Publisher {
 
     /// Continues the current distribution until it completes, the turn budget is spent or memory runs short.
     func distribute() {
-        // The channel may end in one of the steps, and has to outlive them.
+        // The channel may end during a step, and the publisher's reference to it is unowned.
         withExtendedLifetime(channel) {
             while let distribution = pace.distribution {
                 if distribution.isComplete {
@@ -128,9 +128,9 @@ extension Publisher {
     }
 
     private func send(_ batch: Distribution.Batch, of distribution: Distribution) {
-        let session = current(batch.share.session)
-        let settlements = batch.endsTransactionPart ? batch.share.settlements : 0
-        let isAnnounced = batch.share.isAnnounced
+        let session = current(batch.part.session)
+        let settlements = batch.endsTransactionPart ? batch.part.settlements : 0
+        let isAnnounced = batch.part.isAnnounced
         session.beginGroup(commands: batch.positions.count + settlements + (isAnnounced ? 1 : 0), bytes: batch.bytes)
         if isAnnounced { announce(batch, of: distribution, in: session) }
         for position in batch.positions {
@@ -152,7 +152,7 @@ extension Publisher {
     private func announce(_ batch: Distribution.Batch, of distribution: Distribution, in session: QueueSession) {
         guard batch.beginsTransactionPart else { return session.continueTransactionPart() }
         let rule = session.handle.workQueue?.jobs
-        let later = batch.share.runs.joined().dropFirst(batch.positions.count).map { distribution.messages[$0] }
+        let later = batch.part.runs.joined().dropFirst(batch.positions.count).map { distribution.messages[$0] }
         let plain = later.filter { message in
             message.state.options.delay == nil && message.state.options.publishingID == nil
                 && message.head.withUnsafeBytes { head in
@@ -162,8 +162,8 @@ extension Publisher {
         session.beginTransactionPart(laterMessages: plain.count, laterBytes: plain.reduce(0) { $0 + $1.body.count })
     }
 
-    /// A queue may have ended the channel's idle session while the message waited. The old session would treat the
-    /// message as one for a deleted queue.
+    /// Returns the session to use now. If the queue ended the idle session while the message waited, that session would
+    /// treat the queue as deleted.
     private func current(_ session: QueueSession) -> QueueSession {
         let group = session.handle.group
         guard channel.sessions[group] !== session, gateway.node.topology.queue(group: group) != nil else {

@@ -1,12 +1,12 @@
 package import Primitives
 import Topology
 
-/// What clients of one event loop have published to an exchange.
+/// Counts the messages that the clients of one event loop have published to an exchange.
 package struct ExchangeTally: Sendable {
     package let vhost: Bytes
     package let name: Bytes
     package fileprivate(set) var published: UInt64 = 0
-    /// Copies that went to queues.
+    /// The number of copies that were routed to queues.
     package fileprivate(set) var routed: UInt64 = 0
     package fileprivate(set) var unroutable: UInt64 = 0
     /// The routing key of the first unroutable message.
@@ -21,10 +21,10 @@ struct ExchangeTallies {
     }
 
     private var tallies: [ExchangeTally] = []
-    private var slots: [Name: Int] = [:]
-    private var freeSlots: [Int] = []
+    private var indexByName: [Name: Int] = [:]
+    private var freeIndices: [Int] = []
     /// A faster lookup of the indices by exchange reference, valid for one topology generation.
-    private var cachedSlots: [ExchangeRef: Int] = [:]
+    private var cachedIndices: [ExchangeRef: Int] = [:]
     private var cachedGeneration: UInt64 = 0
     /// The number of entries at which those of deleted exchanges are freed.
     private var sweepAt = 64
@@ -34,32 +34,32 @@ struct ExchangeTallies {
         of exchange: ExchangeRef, named name: String, vhost: String, in topology: Topology, generation: UInt64
     ) -> Int {
         if cachedGeneration != generation {
-            cachedSlots = [:]
+            cachedIndices = [:]
             cachedGeneration = generation
         }
-        if let slot = cachedSlots[exchange] { return slot }
+        if let slot = cachedIndices[exchange] { return slot }
         let name = Name(vhost: Bytes(vhost), exchange: Bytes(name))
-        let slot = slots[name] ?? add(name, topology)
-        cachedSlots[exchange] = slot
+        let slot = indexByName[name] ?? add(name, topology)
+        cachedIndices[exchange] = slot
         return slot
     }
 
     private mutating func add(_ name: Name, _ topology: Topology) -> Int {
-        if slots.count >= sweepAt { sweep(topology) }
+        if indexByName.count >= sweepAt { sweep(topology) }
         let tally = ExchangeTally(vhost: name.vhost, name: name.exchange)
-        let slot = freeSlots.popLast()
+        let slot = freeIndices.popLast()
         if let slot { tallies[slot] = tally } else { tallies.append(tally) }
-        slots[name] = slot ?? tallies.count - 1
+        indexByName[name] = slot ?? tallies.count - 1
         return slot ?? tallies.count - 1
     }
 
     private mutating func sweep(_ topology: Topology) {
-        for (name, slot) in slots
+        for (name, slot) in indexByName
         where topology.exchange(String(decoding: name.exchange), vhost: String(decoding: name.vhost)) == nil {
-            slots[name] = nil
-            freeSlots.append(slot)
+            indexByName[name] = nil
+            freeIndices.append(slot)
         }
-        sweepAt = max(64, slots.count * 2)
+        sweepAt = max(64, indexByName.count * 2)
     }
 
     @inline(__always)
@@ -75,7 +75,7 @@ struct ExchangeTallies {
 
     /// Returns and resets the counters of the exchanges that were published to since the last call.
     mutating func take() -> [ExchangeTally] {
-        slots.values.filter { tallies[$0].published > 0 }.map { slot in
+        indexByName.values.filter { tallies[$0].published > 0 }.map { slot in
             defer { tallies[slot] = ExchangeTally(vhost: tallies[slot].vhost, name: tallies[slot].name) }
             return tallies[slot]
         }

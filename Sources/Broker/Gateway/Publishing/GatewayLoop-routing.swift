@@ -6,13 +6,13 @@ package import Topology
 /// Where the topology sends one message.
 package struct Routing {
     let exchange: ExchangeRef
-    /// The exchange's own name, which lacks any line breaks that the publisher's spelling had.
+    /// The exchange's stored name, without any line breaks that the publisher included.
     let exchangeName: String
-    /// The target queues, each once.
+    /// The target queues, without duplicates.
     package let queues: [GroupID]
     /// The queues that the bindings lead to, before their selectors are applied.
     let matches: [GroupID]
-    /// The queues that keep the message for recent-history exchanges. They do not make the message routable.
+    /// The queues that store the message for recent-history exchanges. They do not make the message routable.
     let histories: [GroupID]
     /// See `RouteBuffer`.
     let delayedExchanges: [String]
@@ -28,7 +28,7 @@ package struct Routing {
     /// The cost of routing, in the units of `TurnBudget`.
     let work: Int
 
-    /// Whether the bridge may have subscribers for the message.
+    /// Whether the `TopicBridge` may have MQTT subscribers for the message.
     var reachesBridge: Bool { bridgeSubscribers != .absent }
 }
 
@@ -106,7 +106,7 @@ extension GatewayLoop {
                 amqp10.map { SelectorFields(sections: $0) } ?? SelectorFields(properties() ?? BasicProperties())
             }
         }
-        // Any work means that the message went on to another exchange, which may look at the key.
+        // Nonzero work means that the message passed through another exchange, which may route by the key.
         let ignoresKey = isFanout && buffer.work == 0
         return Routing(
             exchange: exchange, exchangeName: name, queues: queues, matches: buffer.targets,
@@ -122,7 +122,7 @@ extension GatewayLoop {
     /// Makes all publishers route their next messages again.
     package func invalidateRoutes() { freshness.topologyGeneration += 1 }
 
-    /// Drops the cached routes soon after an answer of a login backend expires, because they may rest on it.
+    /// Invalidates the cached routes soon after a login backend's answer expires, because they may depend on it.
     func refreshRoutes(at expiry: Instant) {
         // Rounding up lets any number of answers share a few timers.
         let step = Authorization.recheckInterval.nanoseconds

@@ -2,15 +2,15 @@ import Messages
 import Primitives
 import QuorumQueue
 
-/// Routed messages that their queues do not have yet: those of an open transaction, or one message for many queues.
-/// Each message is stored once, whatever the number of its queues.
+/// Routed messages that have not been sent to their queues: those of an open transaction, or one message with many
+/// target queues. Each message is stored once, however many queues it has.
 struct HeldPublishes {
     struct Message {
         var state: PublishState
         let head: Bytes
         let addressEnd: Int
         let body: Bytes
-        /// The number of its queues. A requester and the bridge count as one each.
+        /// The number of targets. A direct reply-to requester and the topic bridge count as one each.
         let targetCount: Int
         let requester: ReplyAddress?
         let reachesBridge: Bool
@@ -23,9 +23,9 @@ struct HeldPublishes {
         let session: QueueSession
         /// Positions in `messages`, ascending; no range is empty.
         var runs: [Range<Int>] = []
-        /// The commands that the transaction's acknowledgements add.
+        /// The number of commands that the transaction's acknowledgements add.
         var settlements = 0
-        /// Whether the queue is asked to admit or refuse the messages as a whole.
+        /// Whether a `TransactionPart` command asks the queue to accept or refuse the messages as a whole.
         var isAnnounced = false
 
         var messageCount: Int { runs.reduce(0) { $0 + $1.count } }
@@ -35,9 +35,9 @@ struct HeldPublishes {
     private static let messageOverhead = 256
 
     private(set) var messages: [Message] = []
-    /// In the order in which their queues were first named.
+    /// Ordered by the first use of each queue.
     private(set) var shares: [Share] = []
-    private var shareIndices: [ObjectIdentifier: Int] = [:]
+    private var partIndices: [ObjectIdentifier: Int] = [:]
     /// The bytes of all heads and bodies.
     private(set) var byteCount = 0
     /// The bytes that are counted in `ClientMemory`.
@@ -58,7 +58,7 @@ struct HeldPublishes {
             case .requester(let address): requester = address
             case .bridge: reachesBridge = true
             case .queue(let session):
-                let index = shareIndex(of: session)
+                let index = partIndex(of: session)
                 if let last = shares[index].runs.last, last.upperBound == position {
                     shares[index].runs[shares[index].runs.count - 1] = last.lowerBound..<position + 1
                 } else {
@@ -77,10 +77,10 @@ struct HeldPublishes {
             + (state.unleasedRoute?.size ?? 0) + newRuns * MemoryLayout<Range<Int>>.stride
     }
 
-    /// Forbids the queues to refuse the messages.
+    /// Marks all messages so that their queues cannot refuse them.
     mutating func admitAll() { for position in messages.indices { messages[position].state.options.admit() } }
 
-    /// Has the shares of several messages announced to the queues that may refuse some.
+    /// Sets `isAnnounced` on each part that has several messages and whose queue may refuse some of them.
     mutating func announceShares(to mayRefuse: (GroupID) -> Bool) {
         for index in shares.indices where shares[index].messageCount > 1 {
             shares[index].isAnnounced = mayRefuse(shares[index].session.handle.group)
@@ -88,13 +88,13 @@ struct HeldPublishes {
     }
 
     mutating func addSettlement(at session: QueueSession) {
-        let index = shareIndex(of: session)
+        let index = partIndex(of: session)
         shares[index].settlements += 1
     }
 
-    private mutating func shareIndex(of session: QueueSession) -> Int {
-        if let known = shareIndices[ObjectIdentifier(session)] { return known }
-        shareIndices[ObjectIdentifier(session)] = shares.count
+    private mutating func partIndex(of session: QueueSession) -> Int {
+        if let known = partIndices[ObjectIdentifier(session)] { return known }
+        partIndices[ObjectIdentifier(session)] = shares.count
         shares.append(Share(session: session))
         return shares.count - 1
     }

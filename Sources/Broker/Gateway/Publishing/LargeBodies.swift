@@ -10,32 +10,32 @@ struct LargeBodies {
     static let minSize = 256 << 10
     /// The longest time that a body waits for a reservation.
     static let timeout = Interval.seconds(30)
-    /// The divisor that derives `limit` from the node's memory limit, and the largest result.
-    private static let share: UInt64 = 8
-    private static let largestLimit: UInt64 = 256 << 20
+    /// `limit` is the node's memory limit divided by this, and at most `maxLimit`.
+    private static let memoryDivisor: UInt64 = 8
+    private static let maxLimit: UInt64 = 256 << 20
 
     /// The byte budget for incoming bodies and unanswered commands.
     let limit: Int
     /// The reservations of the bodies that are being received.
     private(set) var receiving = 0
-    /// Bytes of commands that no queue has answered.
+    /// The size of the commands that their queues have not answered yet.
     var unanswered = 0 { didSet { precondition(unanswered >= 0) } }
     /// Bytes of copies for several queues that were made in this turn, and that the flush will add to `unanswered`.
     var unflushed = 0
     /// Publishers that wait for a reservation, oldest first.
     private var waiters = Ring<(publisher: Publisher, since: Instant)>()
-    /// The one publisher that may exceed the limit. Incomplete bodies that fill it could otherwise never be finished.
-    private var favoured: Publisher?
+    /// The one publisher that may exceed the limit. Otherwise incomplete bodies could fill the budget and deadlock.
+    private var exemptPublisher: Publisher?
 
-    /// - Parameter loops: event loops of the node, each with a limit of its own.
+    /// - Parameter loops: the number of event loops on the node. Each has its own limit.
     init(_ limits: ResourceLimits, loops: Int) {
-        // With less, the commands for a single unavailable queue would hold up the large bodies for all others.
+        // With a lower limit, the commands for one unavailable queue would block large bodies for all other queues.
         limit = max(LargeBodies.limit(of: limits) / max(1, loops), limits.minShare)
     }
 
     /// The budget that the event loops divide among them.
     static func limit(of limits: ResourceLimits) -> Int {
-        max(Int(min(limits.memory / share, largestLimit)), limits.minShare)
+        max(Int(min(limits.memory / memoryDivisor, maxLimit)), limits.minShare)
     }
 
     var hasWaiters: Bool { !waiters.isEmpty }
@@ -55,7 +55,7 @@ struct LargeBodies {
     ///
     /// - Parameter isForced: whether to reserve them in any case.
     mutating func admit(_ size: Int, for publisher: Publisher, isForced: Bool, now: Instant) -> Bool {
-        guard isForced || isFavoured(publisher) || (waiters.isEmpty && hasCapacity(for: size)) else {
+        guard isForced || isExempt(publisher) || (waiters.isEmpty && hasCapacity(for: size)) else {
             waiters.append((publisher, now))
             return false
         }
@@ -63,12 +63,12 @@ struct LargeBodies {
         return true
     }
 
-    private func isFavoured(_ publisher: Publisher) -> Bool { favoured === publisher && !isFull }
+    private func isExempt(_ publisher: Publisher) -> Bool { exemptPublisher === publisher && !isFull }
 
     mutating func release(_ size: Int, of publisher: Publisher) {
         precondition(size <= receiving)
         receiving -= size
-        if favoured === publisher { favoured = nil }
+        if exemptPublisher === publisher { exemptPublisher = nil }
     }
 
     /// Reserves memory for the next waiting publisher and returns it, if its request fits or may exceed the limit.
@@ -78,9 +78,9 @@ struct LargeBodies {
             if size > 0 && now - first.since > LargeBodies.timeout {
                 first.publisher.reservation.isOverdue = true
             } else if size > 0 && !hasCapacity(for: size) {
-                // A favoured publisher waits only if unanswered commands exceeded the limit when it asked.
-                guard !isFull, receiving > 0, favoured?.reservation.wanted != 0 else { return nil }
-                favoured = first.publisher
+                // The exempt publisher waits only if unanswered commands exceeded the limit when it asked.
+                guard !isFull, receiving > 0, exemptPublisher?.reservation.wanted != 0 else { return nil }
+                exemptPublisher = first.publisher
             }
             waiters.popFirst()
             guard size > 0 else { continue }
@@ -94,23 +94,23 @@ struct LargeBodies {
 /// The memory for the large body that a channel is receiving, in bytes.
 struct BodyReservation {
     fileprivate(set) var reserved = 0
-    /// The connection is not read until this much more is reserved.
+    /// The additional bytes requested. The connection is not read until they are reserved.
     fileprivate var wanted = 0
     /// The wait timed out, so further reservations for this body are granted immediately.
     fileprivate var isOverdue = false
 }
 
 extension Publisher {
-    /// Keeps the reservation for an incomplete body ahead of what has arrived.
+    /// Extends the reservation of an incomplete body so that it exceeds the bytes received so far.
     ///
-    /// - Parameter size: the most that the body can have.
+    /// - Parameter size: the maximum size of the body.
     package func reserve(received: Int, of size: Int) {
         guard received >= reservation.reserved else { return }
         reserveMemory(min(size, 2 * received))
     }
 
     func reserveMemory(_ size: Int) {
-        // During an alarm not even the rest of the message is read.
+        // During an alarm, reading stops even in the middle of a message.
         if let alarm = gateway.alarms.reason { connection.blockForAlarm(alarm, size: 0) }
         guard reservation.wanted == 0, size > reservation.reserved else { return }
         reservation.wanted = size - reservation.reserved

@@ -26,7 +26,7 @@ package struct PartialMessages {
         if bytes > elsewhere { publisher.reserve(received: bytes - elsewhere, of: limit) }
     }
 
-    /// A message is complete, or has been abandoned.
+    /// Stops counting a message that is complete or was abandoned.
     package mutating func remove(_ size: Int, on channel: GatewayChannel) {
         bytes -= size
         channel.publisher.releaseMemory()

@@ -4,16 +4,16 @@ import Primitives
 import QueueClient
 import Topology
 
-/// Sends `connection.blocked` to a publisher whose messages wait for a leader that a partial partition hides from this
-/// node. Some clients then stop publishing, so a connection that still gets confirms from other queues is not told.
+/// Sends `connection.blocked` to a publisher whose messages wait for a leader that this node cannot reach in a partial
+/// partition. Some clients then stop publishing, so a connection that still gets confirms is not notified.
 struct PartitionNotices {
     private static let reason = "this node cannot reach the leader of a queue"
-    /// With a single cut link, the leadership moves to a better connected node in less time.
+    /// If only one peer link is cut, leadership moves to a better-connected node within this time.
     private static let delay = Interval.milliseconds(3_500)
 
     private struct Wait {
         let since: Instant
-        /// The connection's confirms at that time.
+        /// The connection's confirm count at `since`.
         let confirms: UInt64
         var isAnnounced = false
     }
@@ -24,18 +24,19 @@ struct PartitionNotices {
     mutating func review(on gateway: GatewayLoop) {
         let isPartitioned =
             gateway.lease.status.nodeStates.values.contains(.cutOff) && !gateway.planted(.hidesPartitions)
-        let hidden = isPartitioned ? Set(gateway.queues.byGroup.values.filter(\.hasHiddenLeader).map(\.group)) : []
-        guard !hidden.isEmpty || !waits.isEmpty else { return }
+        let unreachable =
+            isPartitioned ? Set(gateway.queues.byGroup.values.filter(\.hasUnreachableLeader).map(\.group)) : []
+        guard !unreachable.isEmpty || !waits.isEmpty else { return }
         let earlier = waits
         waits = [:]
-        // An alarm or the lack of a majority has notices of its own.
+        // An alarm or a lost majority already sends its own `connection.blocked`.
         let connections = gateway.connections.values.filter {
             $0.clientProtocol == .amqp091 && $0.isOpen && !$0.isAlarmed && !$0.isInMinority
         }
         for connection in connections.sorted(by: { $0.id < $1.id }) {
             let channels = connection.channels.values
             let confirms = channels.reduce(0) { $0 &+ $1.publisher.ledger.confirmedCount }
-            let isWaiting = channels.contains { $0.publisher.waits(forAnyOf: hidden) }
+            let isWaiting = channels.contains { $0.publisher.waits(forAnyOf: unreachable) }
             guard isWaiting, var wait = earlier[connection.id], wait.confirms == confirms else {
                 if earlier[connection.id]?.isAnnounced == true { connection.adapter?.alarmChanged(to: nil) }
                 if isWaiting { waits[connection.id] = Wait(since: gateway.now, confirms: confirms) }
@@ -52,8 +53,8 @@ struct PartitionNotices {
 }
 
 extension QueueHandle {
-    /// Whether commands wait for a leader, which may be on a node that only this one is cut off from.
-    fileprivate var hasHiddenLeader: Bool {
+    /// Whether commands are waiting for a leader that may be on a node that only this node cannot reach.
+    fileprivate var hasUnreachableLeader: Bool {
         guard client.needsTick else { return false }
         if client.isAttached, let leader = client.leader, gateway.lease.state(of: leader) == .serving { return false }
         return gateway.node.topology.queue(group: group)?.members.contains { gateway.lease.state(of: $0) == .cutOff }
@@ -62,7 +63,7 @@ extension QueueHandle {
 }
 
 extension Publisher {
-    /// Without confirms, a publisher waits only once the queue has stopped it.
+    /// A publisher without confirms counts as waiting only once the queue applies back-pressure to it.
     fileprivate func waits(forAnyOf queues: Set<GroupID>) -> Bool {
         channel.sessions.contains { group, session in
             queues.contains(group) && session.handle.client.unanswered(session.id) > 0

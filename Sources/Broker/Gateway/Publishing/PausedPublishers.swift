@@ -1,6 +1,6 @@
 import Primitives
 
-/// The publishers of an event loop that wait for their turn or for memory, in order.
+/// The publishers of an event loop that wait for a new `TurnBudget` or for memory, in order.
 final class PausedPublishers {
     /// The time before paused publishers are resumed, in which the loop polls its sockets.
     private static let turnPause = Interval.microseconds(200)
@@ -16,7 +16,7 @@ final class PausedPublishers {
         gateway.askForFlush()
     }
 
-    /// Ends a turn: renews the budget, and arranges the next turn of paused publishers that can continue.
+    /// Renews the turn budget, and schedules the resumption of the paused publishers that can continue.
     func endTurn() {
         gateway.flushing.turn.renew()
         gateway.largeBodies.unflushed = 0
@@ -31,7 +31,7 @@ final class PausedPublishers {
         }
     }
 
-    /// Publishers take turns: one that pauses again goes behind those that were not reached.
+    /// Resumes publishers round-robin: a publisher that pauses again is queued after those that were skipped.
     private func resume() {
         isResumptionScheduled = false
         gateway.flushing.turn.renew()

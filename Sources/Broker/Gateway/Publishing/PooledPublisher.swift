@@ -5,8 +5,8 @@ package import Primitives
 import QueueClient
 package import QuorumQueue
 
-/// Publishes for clients that have no channel. They share one session with each queue, so that a large fleet costs a
-/// queue no more than one client does.
+/// Publishes for clients that have no channel (MQTT). They share one session per queue, so many clients cost a queue no
+/// more than one does.
 package final class PooledPublisher {
     /// The queues that a routing key reaches.
     package struct Route {
@@ -33,7 +33,7 @@ package final class PooledPublisher {
 
     package init(_ gateway: GatewayLoop) { self.gateway = gateway }
 
-    /// Whether another message with the same key may use a route.
+    /// Whether a cached route is still valid for another message with the same key.
     package func isCurrent(_ route: Route) -> Bool {
         route.isCacheable && route.generation == gateway.topologyGeneration
     }
@@ -95,19 +95,19 @@ package final class PooledPublisher {
         }
     }
 
-    /// Stores a message in the queues of its route, for which `needsEnvelope` must be true.
+    /// Stores a message in the queues of its route. `needsEnvelope` must be true for the route.
     ///
     /// - Parameters:
-    ///   - id: lets the queues drop a repetition of the message.
-    ///   - connection: nil for a will. No client repeats that, so it is sent again if a queue's session expires.
-    ///   - isAnswered: whether the client learns of a refusal.
-    ///   - done: called once with the worst answer of the queues, possibly at once.
+    ///   - id: lets the queues drop a duplicate of the message.
+    ///   - connection: nil for an MQTT will message. No client resends a will, so it is resent if a session expires.
+    ///   - isAnswered: whether the client is told of a refusal.
+    ///   - done: called once with the worst outcome of all queues, possibly synchronously.
     package func publish(
         _ body: Bytes, properties: BasicProperties, on route: Route, id: PublishingID?,
         from connection: GatewayConnection?, isAnswered: Bool = false, done: @escaping (PublishOutcome) -> Void
     ) {
         let encoded = properties.encoded()
-        // Consumers of AMQP 0-9-1 could not receive it.
+        // AMQP 0-9-1 consumers could not receive properties that exceed one frame.
         guard encoded.count <= Int(gateway.configuration.frameMax) - 12 else {
             guard !route.queues.isEmpty else { return done(.unroutable) }
             connection?.log("message refused: its properties exceed what frame_max allows", level: .warning)
@@ -126,12 +126,12 @@ package final class PooledPublisher {
         {
             connection?.noteIgnoredDelay()
         }
-        var open = route.queues.count + 1
+        var unanswered = route.queues.count + 1
         var outcome = PublishOutcome.unroutable
         func answer(_ result: PublishOutcome) {
             outcome.combine(with: result)
-            open -= 1
-            if open == 0 { done(outcome) }
+            unanswered -= 1
+            if unanswered == 0 { done(outcome) }
         }
         var resend: ((GroupID) -> Void)?
         if connection == nil {
@@ -150,7 +150,7 @@ package final class PooledPublisher {
             for group in route.queues {
                 let target = targets.target(group, gateway)
                 let finish = { [self, routeGeneration = route.routeGeneration, resend] (result: PublishOutcome) in
-                    // Waiting for the answers of the other queues would let later wills overtake this one.
+                    // Resend immediately. Waiting for the other queues would let later will messages overtake this one.
                     if let resend, target.hasExpired { return resend(group) }
                     guard result == .refused(.queueDeleted) else { return answer(result) }
                     // The node-local queue of a departed subscriber does not count as a target.
@@ -163,7 +163,7 @@ package final class PooledPublisher {
         answer(.unroutable)
     }
 
-    /// Refuses a message if another queue may have taken the deleted one's place, as `Publisher.lost` does.
+    /// Refuses a message if another queue may have replaced the deleted one. `Publisher` applies the same rule.
     private func answerForDeletedQueue(routedAt generation: UInt64, _ answer: @escaping (PublishOutcome) -> Void) {
         gateway.confirmMetadata { [gateway] isCurrent in
             answer(isCurrent && generation == gateway.freshness.routeGeneration ? .unroutable : .refused(.queueDeleted))

@@ -60,8 +60,8 @@ extension PublishOptions {
             publisher: Bytes(name).withUnsafeBytes { StableHash.hash($0) }, number: UInt64(number))
     }
 
-    /// Makes a full queue accept the message if it is delayed, because nobody would hear of a refusal, and there may be
-    /// room when it is due. A queue does not check the room for a delayed message that has `isKept`.
+    /// Makes a full queue accept a delayed message whose publisher would not learn of a refusal. The queue may have
+    /// room when the message is due. Queues skip the length check for a delayed message with `isKept`.
     mutating func spareDelayedMessage(in topology: Topology) {
         if delay != nil && topology.isEnabled(.deadLettersBeforeDeletion) { isKept = true }
     }

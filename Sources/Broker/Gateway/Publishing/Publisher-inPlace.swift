@@ -4,7 +4,7 @@ import Primitives
 
 // Publishing for adapters that have a whole message in their input buffer.
 extension Publisher {
-    /// Finishes a publish that has to wait. It calls its argument when the next message may follow, or with a refusal.
+    /// Finishes a publish that must wait. Its callback gets nil when the next message may follow, or a refusal.
     package typealias Continuation = (@escaping (Refusal?) -> Void) -> Void
 
     package var nextNumber: UInt64 { ledger.next }

@@ -1,20 +1,20 @@
 import Primitives
 import Topology
 
-// A client that gets no confirm leaves and sends its messages again. If a node in a minority kept them, the queue would
-// get a copy from each attempt. So they wait in their connection, and are refused when the client leaves.
+// A client that gets no confirm reconnects and resends its messages. If a node in a minority queued them, the queue
+// would get one copy per attempt. They therefore wait in the connection, and are refused when the client leaves.
 extension Publisher {
-    /// A client that expects no confirm does not send again, and one with credit has been stopped already.
+    /// A client that expects no confirm does not resend, and a client that uses credit has already been stopped.
     func mustAwaitMajority(for queues: [GroupID]) -> Bool {
         guard connection.isInMinority, mode == .confirming, pace.expectsConfirms, linkRound == nil,
             !connection.limitsPublishersByCredit, !publish.isComplete
         else { return false }
-        // A worker may acknowledge its job without waiting for the confirm of the result. Both would then be gone.
+        // A worker may acknowledge its job before its result is confirmed. Refusing the result would then lose both.
         guard connection.channels.values.allSatisfy({ $0.traffic.deliveries.delivered == 0 }) else { return false }
         return queues.contains { gateway.node.topology.queue(group: $0)?.isTransient == false }
     }
 
-    /// Calls `retry` once the node reaches a majority, or `refused` after it has refused the present message.
+    /// Calls `retry` when the node reaches a majority again, or `refused` after refusing the current message.
     func awaitMajority(holding body: Bytes, retry: @escaping () -> Void, refused: @escaping () -> Void) {
         pace.isSuspended = true
         connection.heldInput.wait(holding: body.count) { [self, channel] in
@@ -32,13 +32,13 @@ extension Publisher {
 
     private var isLeaving: Bool { pace.isLeaving || connection.output.hasLostSocket }
 
-    /// The client has asked to close the channel or its connection, behind frames that have not been executed.
+    /// Records that the client's close of the channel or connection is buffered after unexecuted frames.
     package func noteLeaving() {
         guard !pace.isLeaving else { return }
         pace.isLeaving = true
         connection.heldInput.review()
     }
 
-    /// Says whether the client waits for the confirm of the next message, in a protocol that decides this for each.
+    /// Sets whether the client waits for the next message's confirm, for protocols that choose this per message.
     package func expectConfirm(_ isExpected: Bool) { pace.expectsConfirms = isExpected }
 }

@@ -1,13 +1,12 @@
 package import Primitives
 import QueueClient
 
-/// Why a publisher's channel may have to wait before its next message.
+/// The flow control state that can make a channel wait before its next message.
 struct PublisherPace {
-    /// Held messages that are on their way to the queues.
     var distribution: Distribution?
-    /// Set while the channel waits. The publisher then holds the connection's reading, once.
+    /// Set while the channel waits. It accounts for exactly one `holdReading` on the connection.
     fileprivate var continuation: (() -> Void)?
-    /// The bytes sent to queues while the event loop's memory budget was exhausted, and the sessions that took them.
+    /// The bytes sent while the event loop's memory budget was exhausted, and the sessions that they were sent to.
     fileprivate var overdraft = 0
     fileprivate var overdrawn: [QueueSession] = []
     fileprivate var lastProgress = Instant.zero
@@ -27,9 +26,9 @@ struct PublisherPace {
     }
 }
 
-// A publisher waits for the next turn when the loop's turn budget is spent, and for answers when the loop has too many
-// unanswered bytes. In the second case it also continues once its own messages are answered, so queues that do not
-// answer slow down the publishers of other queues but never stop them.
+// A publisher waits for the next turn when the loop's `TurnBudget` is spent, and for answers when the loop has too many
+// unanswered bytes. In the second case it also continues once its own messages are answered. An unresponsive queue
+// therefore slows down the publishers of other queues, but never stops them.
 extension Publisher {
     /// Whether the adapter has to call `whenReady` before the channel's next frame.
     @inline(__always)
@@ -37,7 +36,7 @@ extension Publisher {
         pace.distribution != nil || pace.overdraft >= LargeBodies.minSize || gateway.flushing.turn.isSpent
     }
 
-    /// Whether a call of `whenReady` or `whenResumed` has not been answered yet.
+    /// Whether a callback of `whenReady` or `whenResumed` is pending.
     package var isWaiting: Bool { pace.continuation != nil || pace.isSuspended }
 
     /// When the publisher last began to wait or was resumed. A suspension has no time limit.
@@ -60,7 +59,7 @@ extension Publisher {
         gateway.pausedPublishers.append(self)
     }
 
-    /// Calls `done` when all targets have been handed the last message.
+    /// Calls `done` when the last message has been sent to all of its targets.
     func whenDistributed(_ done: @escaping () -> Void) {
         if pace.distribution == nil { done() } else { whenReady(done) }
     }
@@ -71,7 +70,7 @@ extension Publisher {
         if pace.overdrawn.last !== session { pace.overdrawn.append(session) }
     }
 
-    /// Returns whether memory allows the publisher to go on, and clears its overdraft if that is repaid.
+    /// Returns whether memory allows the publisher to continue. Resets `bytesOverBudget` if it no longer applies.
     func mayContinue() -> Bool {
         // A commit may have to write returned messages to the client.
         if pace.distribution != nil && connection.output.isBehindOnReplies { return false }

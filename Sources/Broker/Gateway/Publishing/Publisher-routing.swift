@@ -24,7 +24,7 @@ extension Publisher {
         }
     }
 
-    /// Routes the present message through the topology, with the permissions of the channel's user.
+    /// Routes the current message through the topology, with the permissions of the channel's user.
     /// - Parameter isLast: the message is not routed again, even if it has no target.
     /// - Returns: nil if the message has to wait for the end of an alarm, a majority or the metadata.
     func resolve(_ body: UnsafeRawBufferPointer, isLast: Bool) throws(Refusal) -> [RouteTarget]? {
@@ -33,7 +33,7 @@ extension Publisher {
         let topology = access.topology
         let vhost = access.vhost
         let headers = try headerTable()
-        // A link that names one queue moves a message that has been routed already.
+        // A shovel or federation link that addresses a queue by name moves a message that is already routed.
         let isMoved = linkRound != nil && head.withParts { exchange, _, _ in exchange.isEmpty }
         let extraKeys = isMoved ? [] : try Publisher.extraKeys(headers)
         // An AMQP 1.0 message is decoded only for an exchange that looks at its headers or properties.
@@ -67,7 +67,7 @@ extension Publisher {
             queues, reachesBridge: routing.reachesBridge, size: head.count + body.count, from: connection,
             canWait: !connection.limitsPublishersByCredit && !publish.isComplete)
         if verdict == .mustWait { return wait(for: .endOfAlarm) }
-        // A new queue is no barrier, so one of several names may be unknown only to this node.
+        // Leases do not cover queue creation, so this node may not know one of the named queues yet.
         if !extraKeys.isEmpty && !isLast && mode != .unconfirmed && routing.exchangeName.isEmpty {
             let names = Set(extraKeys + [head.withParts { _, key, _ in Bytes(copying: key) }])
             if routing.queues.count < names.count { return nil }
@@ -132,7 +132,7 @@ extension Publisher {
         return keys
     }
 
-    /// The requester that the default exchange finds under the message's routing key.
+    /// The direct reply-to address in the message's routing key, if it has one.
     private func requester() -> RouteTarget? {
         guard let address = head.withParts({ _, key, _ in ReplyAddress(name: key) }),
             gateway.replies.isMember(address.node)

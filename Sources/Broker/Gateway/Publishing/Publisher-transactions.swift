@@ -24,7 +24,7 @@ extension Publisher {
             held.namedQueues.insert(session.handle.group)
         }
         gateway.clientMemory.addTransactionBytes(bytes)
-        // Recording a target queue is several times cheaper than copying a message for it.
+        // Recording a target queue costs much less than copying a message for it.
         gateway.flushing.turn.charge(targets.count / 8)
     }
 
@@ -54,8 +54,8 @@ extension Publisher {
 
     /// Sends the held messages to their queues. The results arrive as confirms.
     ///
-    /// The commands for one queue form one log entry if they fit. With several queues, one may refuse or not answer, so
-    /// acknowledgements wait until all messages are stored. A moved message can then be duplicated, but not lost.
+    /// The commands for one queue form one log entry if they fit. With several queues, one of them may refuse or not
+    /// answer, so acknowledgements wait until all messages are stored. A moved message may be duplicated, but not lost.
     ///
     /// - Parameter settlements: the session of each command that `settle` issues.
     /// - Parameter settle: settles the transaction's acknowledgements. Called only if they need not wait.
@@ -64,27 +64,27 @@ extension Publisher {
         precondition(pace.distribution == nil, "one commit at a time")
         for session in settlements { held.addSettlement(at: session) }
         let shares = held.shares
-        func commit(isOne: Bool) {
-            if isOne && shares.isEmpty { settle() }
-            if !(isOne && !settlements.isEmpty) && gateway.node.topology.isEnabled(.wholeTransactions) {
+        func commit(isSingleEntry: Bool) {
+            if isSingleEntry && shares.isEmpty { settle() }
+            if !(isSingleEntry && !settlements.isEmpty) && gateway.node.topology.isEnabled(.wholeTransactions) {
                 held.announceShares { mayRefuse($0) || gateway.node.topology.replacesJobs(in: $0) }
             }
-            pace.distribution = Distribution(held, settle: isOne && !shares.isEmpty ? settle : nil)
+            pace.distribution = Distribution(held, settle: isSingleEntry && !shares.isEmpty ? settle : nil)
             whenReady(done)
         }
         guard shares.count < 2, !held.messages.contains(where: \.reachesBridge) else {
-            return commit(isOne: gateway.planted(.settlesBeforeStored))
+            return commit(isSingleEntry: gateway.planted(.settlesBeforeStored))
         }
-        guard !held.messages.isEmpty, !settlements.isEmpty else { return commit(isOne: true) }
+        guard !held.messages.isEmpty, !settlements.isEmpty else { return commit(isSingleEntry: true) }
         // Older nodes cannot force a queue to accept the messages that share an entry with the acknowledgements.
-        guard gateway.node.topology.isEnabled(.orderedRetries) else { return commit(isOne: false) }
+        guard gateway.node.topology.isEnabled(.orderedRetries) else { return commit(isSingleEntry: false) }
         // Settlements must also wait if the queue may reject messages, which stale metadata might not show.
-        gateway.confirmMetadata { [self, channel] isKnown in
+        gateway.confirmMetadata { [self, channel] isCurrent in
             guard !channel.hasEnded else { return }
-            let isOne = isKnown && !shares.contains { mayRefuse($0.session.handle.group) }
+            let isSingleEntry = isCurrent && !shares.contains { mayRefuse($0.session.handle.group) }
             // A policy applied before the entry could otherwise reject the messages while the settlements succeed.
-            if isOne { held.admitAll() }
-            commit(isOne: isOne)
+            if isSingleEntry { held.admitAll() }
+            commit(isSingleEntry: isSingleEntry)
         }
     }
 
@@ -94,7 +94,7 @@ extension Publisher {
 }
 
 extension GatewayLoop {
-    /// Whether a limit on the queue or on its groups makes it refuse messages, instead of dropping older ones.
+    /// Whether a length limit on the queue or its message groups refuses messages instead of dropping older ones.
     func refusesWhenFull(_ queue: QueueRecord) -> Bool {
         let arguments = effectiveArguments(of: queue)
         if arguments[WorkQueueKey.groupMaxLength.rawValue] != nil { return true }

@@ -60,7 +60,6 @@ extension Publisher {
         }
     }
 
-    /// Creates the delay queue and calls `retry`.
     private func createDelayQueue(
         holding body: Bytes, retry: @escaping () -> Void, _ done: @escaping (Refusal?) -> Void
     ) {
@@ -89,7 +88,7 @@ extension Publisher {
             throw .unavailable("the message cannot be routed, because the cluster's metadata has no leader")
         case .unconfirmed: store([], body)
         case .confirming where linkRound != nil:
-            // No queue would know of a mere refusal, so the link's next message could overtake this one.
+            // A plain nack is invisible to the queues, so the link's next message could overtake this one.
             throw .unavailable("the message cannot be routed, because the cluster's metadata has no leader")
         case .confirming:
             let tag = ledger.publish(targets: 1)

@@ -15,11 +15,11 @@ struct PublishState {
     var routeGeneration: UInt64 = 0
     /// The exchange's index in `ExchangeTallies`, set by routing.
     var tally = 0
-    /// Whether the message was passed to `Publisher.publish`, as those of a commit or of the HTTP API are.
+    /// Whether the whole message was passed to `Publisher.publish`, as by a commit or the HTTP API.
     var isComplete = false
-    /// Set by routing if the message has to be routed again after this wait.
+    /// Set by routing if the message must wait and then be routed again.
     var wait: RoutingWait?
-    /// Set by routing if the delay queue is among the targets. No cached route leads there.
+    /// Set by routing if the delay queue is a target. Such routes are never cached.
     var delayedCopy: DelayedCopy?
     /// Set by routing if the loop has no lease, until the message is numbered or held.
     var unleasedRoute: UnleasedRoute?
@@ -28,9 +28,7 @@ struct PublishState {
 /// What a message waits for, other than current metadata or a login backend, before it can be routed.
 enum RoutingWait {
     case endOfAlarm
-    /// The node must reach a majority of the cluster.
     case majority
-    /// The virtual host's delay queue must be created.
     case delayQueue
 }
 
@@ -40,7 +38,6 @@ enum RoutingWait {
 /// if `mustWait` is true. Other adapters call `publish`. A message for one queue allocates nothing, and its head and
 /// body are copied once, into the batch for the queue's leader.
 package final class Publisher {
-    /// How publishes are acknowledged to the client.
     package enum Mode: Sendable {
         case unconfirmed
         /// Each message is confirmed by its publish number, starting at 1.
@@ -56,9 +53,9 @@ package final class Publisher {
     let connection: GatewayConnection
     let gateway: GatewayLoop
     package var mode = Mode.unconfirmed
-    /// Whether a message is refused if an exclusive or auto-delete target queue is deleted before it has confirmed it.
-    /// A protocol in which a refusal closes the connection turns this off, or every subscriber that leaves a topic
-    /// could disconnect its publishers.
+    /// Whether a message is refused if an exclusive or auto-delete target queue is deleted before confirming it.
+    /// Protocols in which a refusal closes the connection turn this off. Otherwise any subscriber that leaves a topic
+    /// could disconnect the topic's publishers.
     package var refusesForDeletedTransientQueues = true
     var publish = PublishState()
     private var lastStep = Step.finish
@@ -76,7 +73,7 @@ package final class Publisher {
     /// The publish that is sampled for confirm latency, and its start time. The tag is 0 if there is none.
     private var timedTag: UInt64 = 0
     private var timedSince = Instant.zero
-    /// The adapter knows that there are confirms to take.
+    /// Whether the adapter has been told that confirms are pending.
     private var isAdapterNotified = false
     package internal(set) var congestion = Congestion()
 
@@ -153,7 +150,6 @@ package final class Publisher {
         }
     }
 
-    /// The body size of the current message, in bytes.
     package var bodySize: Int { publish.bodySize }
 
     /// Validates and records the properties. Reading pauses if a large body has to wait for a memory reservation.
@@ -183,34 +179,34 @@ package final class Publisher {
         if publish.options.delay == nil && publish.options.publishingID == nil && gateway.tracing.interval == 0 {
             try finishHead(scan, properties)
         } else {
-            try finishMarkedHead(scan, properties)
+            try finishAnnotatedHead(scan, properties)
         }
         if bodySize >= LargeBodies.minSize { reserveMemory(hasBody ? bodySize : LargeBodies.minSize) }
     }
 
     /// Finishes the envelope head with the headers that the broker sets or rewrites.
-    private func finishMarkedHead(_ scan: PropertyScan, _ properties: UnsafeRawBufferPointer) throws(Refusal) {
-        var marks: [(name: StaticString, value: Int64)] = []
+    private func finishAnnotatedHead(_ scan: PropertyScan, _ properties: UnsafeRawBufferPointer) throws(Refusal) {
+        var brokerHeaders: [(name: StaticString, value: Int64)] = []
         // As in RabbitMQ's plugin, the delay is negated, so a message republished with its headers is not delayed
         // again.
-        if let delay = publish.options.delay { marks.append(("x-delay", -Int64(clamping: delay))) }
+        if let delay = publish.options.delay { brokerHeaders.append(("x-delay", -Int64(clamping: delay))) }
         if !isAnswered { publish.options.spareDelayedMessage(in: gateway.node.topology) }
         // The ID is negated too, so a republished message is not dropped as a duplicate.
         if let id = publish.options.publishingID {
-            marks.append(("x-publishing-id", id.number == 0 ? .min : -Int64(clamping: id.number)))
+            brokerHeaders.append(("x-publishing-id", id.number == 0 ? .min : -Int64(clamping: id.number)))
         }
         if gateway.tracing.interval > 0, publish.trace == nil, gateway.tracing.isDue() {
-            marks.append(("x-trace", channel.beginTrace()))
+            brokerHeaders.append(("x-trace", channel.beginTrace()))
         }
-        guard !marks.isEmpty else { return try finishHead(scan, properties) }
+        guard !brokerHeaders.isEmpty else { return try finishHead(scan, properties) }
         var writer = ByteWriter()
-        scan.write(properties, settingHeaders: marks, into: &writer)
+        scan.write(properties, settingHeaders: brokerHeaders, into: &writer)
         try writer.withUnsafeBytes { marked throws(Refusal) in
             try finishHead(try PropertyScan(checking: marked), marked)
         }
     }
 
-    /// A request for a direct reply gets the requester's name in its `reply-to`.
+    /// For a direct reply-to request, replaces the `reply-to` property with the channel's reply address.
     private func finishHead(_ scan: PropertyScan, _ properties: UnsafeRawBufferPointer) throws(Refusal) {
         guard scan.flags.contains(.replyTo), properties[scan.replyTo].elementsEqual(ReplyAddress.queue.utf8) else {
             return head.finish(properties: properties)
@@ -322,7 +318,7 @@ package final class Publisher {
         gateway.lease.holdConfirm(tag, of: self, route)
     }
 
-    /// Returns or drops the present message, which has no target.
+    /// Returns the unroutable current message to the client if it is mandatory, and otherwise drops it.
     func returnOrDrop(_ body: UnsafeRawBufferPointer) {
         if publish.mandatory {
             channel.earlierTraffic.returned &+= 1
@@ -342,7 +338,7 @@ package final class Publisher {
 
     // MARK: Confirms
 
-    /// One queue has answered the publishes of these numbers.
+    /// Records one queue's answer to the publishes in `tags`.
     ///
     /// - Parameter isStored: false when the queue was deleted instead.
     func confirm(_ tags: ClosedRange<UInt64>, isStored: Bool = true) {
@@ -362,7 +358,7 @@ package final class Publisher {
         channel.confirmsAreDue()
     }
 
-    /// Whether the client learns what has become of the present message.
+    /// Whether the client is told the outcome of the current message.
     var isAnswered: Bool { mode == .transactional || mode == .confirming && pace.expectsConfirms }
 
     package var unconfirmed: Int { ledger.unconfirmed }

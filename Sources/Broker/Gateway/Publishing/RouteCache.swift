@@ -23,16 +23,16 @@ struct RouteCache {
     private static let capacity = 16
     private var routes: [Route] = []
     private var generation: UInt64 = 0
-    private var last = 0
-    private var victim = 0
+    private var lastHit = 0
+    private var nextToEvict = 0
 
     /// Returns the index of the route with this address, if it is cached for this topology generation.
     @inline(__always)
     mutating func find(_ address: UnsafeRawBufferPointer, generation: UInt64) -> Int? {
         guard generation == self.generation else { return nil }
-        if last < routes.count, RouteCache.equal(routes[last].address, address) { return last }
+        if lastHit < routes.count, RouteCache.equal(routes[lastHit].address, address) { return lastHit }
         for index in routes.indices where RouteCache.equal(routes[index].address, address) {
-            last = index
+            lastHit = index
             return index
         }
         for index in routes.indices where routes[index].ignoresKey {
@@ -70,12 +70,12 @@ struct RouteCache {
             self.generation = generation
         }
         if routes.count < RouteCache.capacity {
-            last = routes.count
+            lastHit = routes.count
             routes.append(route)
         } else {
-            last = victim
-            routes[victim] = route
-            victim = (victim + 1) % RouteCache.capacity
+            lastHit = nextToEvict
+            routes[nextToEvict] = route
+            nextToEvict = (nextToEvict + 1) % RouteCache.capacity
         }
     }
 

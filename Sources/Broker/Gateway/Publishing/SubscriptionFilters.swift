@@ -17,7 +17,7 @@ final class SubscriptionFilters {
 
         init?(_ queue: QueueRecord) {
             self.queue = queue
-            // Declarations are checked, so only a release that ignored the argument can have stored an invalid one.
+            // Declarations are validated, so an invalid selector can only come from a release that ignored it.
             selector = queue.text(TopicSubscription.selectorArgument).flatMap { try? MessageSelector($0) }
             excludedClient = queue.text(TopicSubscription.noLocalArgument)
             if selector == nil && excludedClient == nil { return nil }
@@ -32,29 +32,29 @@ final class SubscriptionFilters {
     /// The evaluation steps that all selectors together may use for one message, and the minimum for each selector. The
     /// minimum is comparable to the cost of storing a copy.
     private static let totalSteps = 8 * MessageSelector.stepLimit
-    private static let leastSteps = 4_096
+    private static let minSteps = 4_096
     /// How many steps make one unit of `TurnBudget`.
     private static let stepsPerUnit = 256
     /// Examining more queues at once would stall the event loop.
     private static let scanLimit = 1_024
 
     private var filters: [GroupID: Filter] = [:]
-    /// All queues up to this ID are accounted for; 0 before the first use. IDs only grow.
-    private var knownThrough: UInt64 = 0
-    /// The queues beyond `knownThrough` that were examined one by one, because there are more than `scanLimit`.
+    /// All queues up to this ID have been examined; 0 before the first use. Queue IDs only increase.
+    private var examinedThrough: UInt64 = 0
+    /// The queues beyond `examinedThrough` that were examined one by one, because there are more than `scanLimit`.
     private var examined: Set<GroupID> = []
 
     func topologyChanged(_ changes: [TopologyChange]) {
-        for change in changes where knownThrough > 0 || !examined.isEmpty {
+        for change in changes where examinedThrough > 0 || !examined.isEmpty {
             switch change {
-            case .queueCreated(let record) where knownThrough > 0: add(record)
+            case .queueCreated(let record) where examinedThrough > 0: add(record)
             case .queueDeleted(let record):
                 filters[record.group] = nil
                 examined.remove(record.group)
             case .replaced:
                 filters = [:]
                 examined = []
-                knownThrough = 0
+                examinedThrough = 0
             default: break
             }
         }
@@ -62,12 +62,12 @@ final class SubscriptionFilters {
 
     private func add(_ queue: QueueRecord) {
         filters[queue.group] = queue.arguments.isEmpty ? nil : Filter(queue)
-        knownThrough = max(knownThrough, queue.id)
+        examinedThrough = max(examinedThrough, queue.id)
     }
 
     @inline(never)
     private func examine(_ queues: [GroupID], _ gateway: GatewayLoop) {
-        for group in queues where group.rawValue > knownThrough && !examined.contains(group) {
+        for group in queues where group.rawValue > examinedThrough && !examined.contains(group) {
             let topology = gateway.node.topology
             guard topology.groupCount > Self.scanLimit else {
                 for queue in topology.groups { add(queue) }
@@ -82,7 +82,7 @@ final class SubscriptionFilters {
     /// Whether any of the queues, which are in ascending order, has a filter.
     @inline(__always)
     func concerns(_ queues: [GroupID], _ gateway: GatewayLoop) -> Bool {
-        if let newest = queues.last, newest.rawValue > knownThrough { examine(queues, gateway) }
+        if let newest = queues.last, newest.rawValue > examinedThrough { examine(queues, gateway) }
         return !filters.isEmpty && queues.contains { filters[$0] != nil }
     }
 
@@ -96,16 +96,16 @@ final class SubscriptionFilters {
         to queues: inout [GroupID], from publisher: GatewayConnection?, logger: Logger, fields: () -> SelectorFields
     ) -> Int {
         let selectorCount = queues.count { filters[$0]?.selector != nil }
-        let share = min(MessageSelector.stepLimit, max(Self.leastSteps, Self.totalSteps / max(1, selectorCount)))
+        let stepQuota = min(MessageSelector.stepLimit, max(Self.minSteps, Self.totalSteps / max(1, selectorCount)))
         let message = selectorCount > 0 ? fields() : nil
         var spent = message?.size ?? 0
         queues.removeAll { group in
             guard let filter = filters[group] else { return false }
             guard !filter.excludes(publisher) else { return true }
             guard let selector = filter.selector, let message else { return false }
-            var steps = share
+            var steps = stepQuota
             let isMatch = selector.matches(message, steps: &steps)
-            spent += share - steps + 16 * selector.text.utf8.count
+            spent += stepQuota - steps + 16 * selector.text.utf8.count
             if isMatch == nil && !filter.hasWarned {
                 filter.hasWarned = true
                 logger.warning(

@@ -30,7 +30,7 @@ enum TextCheck {
 }
 
 extension GatewayLoop {
-    /// Whether the cluster still has to refuse bytes that are not text.
+    /// Whether non-UTF-8 text must still be refused, because some node runs an older release.
     @inline(__always) var needsTextCheck: Bool { !allowsNonUTF8 && !mayAllowNonUTF8 }
 
     private var mayAllowNonUTF8: Bool {

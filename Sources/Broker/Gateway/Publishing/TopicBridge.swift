@@ -3,22 +3,22 @@ package import Messages
 import Primitives
 package import Topology
 
-/// Whether a routing key has subscribers behind the bridge.
+/// Whether a routing key has MQTT subscribers on the `TopicBridge`.
 package enum BridgeSubscribers {
     case absent, present
-    /// The message goes to the bridge, and is otherwise treated as if there were none: it also goes to the alternate
-    /// exchange, and waits for current metadata if it has no queue.
+    /// The message goes to the bridge, but is otherwise routed as if it had no subscribers. It also goes to the
+    /// alternate exchange, and waits for current metadata if it matches no queue.
     case unknown
 }
 
-/// Connects one exchange of each virtual host to subscribers that have no queue and no binding: MQTT's.
+/// Connects one exchange of each virtual host to MQTT subscribers, which have no queue and no binding.
 ///
 /// Each event loop has one bridge. The gateway asks it about every message that is routed through
 /// `MQTTOptions.exchange`, but only in virtual hosts in which it is active.
 package protocol TopicBridge: AnyObject, SendableMetatype {
     init(_ gateway: GatewayLoop)
 
-    /// Whether a virtual host may have subscribers. The bridge calls `GatewayLoop.invalidateRoutes` when that begins.
+    /// Whether a virtual host may have subscribers. When this becomes true, the bridge calls `invalidateRoutes`.
     func isActive(in vhost: String) -> Bool
     func subscribers(for key: UnsafeRawBufferPointer, headers: (String) -> FieldValue?, in vhost: String)
         -> BridgeSubscribers
@@ -52,9 +52,9 @@ extension GatewayLoop {
 }
 
 extension Publisher {
-    /// Hands the present message to the bridge, which counts as one of its targets.
+    /// Passes the current message to the bridge, which counts as one of its targets.
     ///
-    /// - Parameter isOnlyTarget: a mandatory message is then returned if it turns out to have no subscriber.
+    /// - Parameter isOnlyTarget: if true, a mandatory message is returned if it has no subscriber.
     func publishToBridge(_ body: UnsafeRawBufferPointer, tag: UInt64, isOnlyTarget: Bool) {
         let envelope = head.message(body: body)
         let returnable = publish.mandatory && isOnlyTarget ? envelope : nil

@@ -4,12 +4,12 @@
 /// microsecond. A message with a cached route to one queue is not counted: the size of a read bounds that work.
 struct TurnBudget {
     static let limit = 16_384
-    /// Routing a message through the topology, in addition to `RouteBuffer.work`.
+    /// The cost of routing a message through the topology, in addition to `RouteBuffer.work`.
     static let routing = 4
-    /// Beginning a batch for one queue.
+    /// The cost of beginning a batch for one queue.
     static let batch = 16
 
-    /// Copying a message of `size` bytes once.
+    /// The cost of copying a message of `size` bytes once.
     static func copy(of size: Int) -> Int { 1 + size / 1_024 }
 
     private var spent = 0

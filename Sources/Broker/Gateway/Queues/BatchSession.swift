@@ -39,7 +39,7 @@ final class BatchSession: QueueSessionDelegate {
         }
     }
 
-    /// In the order of the commands; nil if some may be missing. A plain success has none.
+    /// The outcomes in command order; nil if the session ended early. A plain success has no outcome.
     var outcomes: [Outcome]? { end == nil ? outcomesBySequence.sorted { $0.key < $1.key }.map(\.value) : nil }
 
     /// Whether each of the commands that are known to be applied was accepted.

@@ -4,45 +4,45 @@ package import Topology
 
 /// Finds the settings that an operator may expect to apply to a queue, and that do not.
 package struct IgnoredSettings {
-    /// The most sentences that an event loop logs.
+    /// The most warnings that an event loop logs.
     private static let logLimit = 100
 
     private var logged: Set<String> = []
 
-    /// One sentence for each setting.
+    /// Returns one warning for each ignored setting.
     package static func of(_ queue: QueueRecord, in topology: Topology, _ configuration: BrokerConfiguration)
         -> [String]
     {
-        var sentences: [String] = []
+        var warnings: [String] = []
         for kind in [PolicyKind.user, .operator] {
             guard let (applied, ignored) = topology.competingPolicies(kind, of: queue) else { continue }
-            sentences.append(
+            warnings.append(
                 "policy '\(ignored.name)' for quorum queues does not apply, because a queue without a type prefers "
                     + "policy '\(applied.name)' for classic queues")
         }
         if let value = queue.arguments["x-deliver-ahead"], value.flag == nil {
-            sentences.append("x-deliver-ahead has no effect, because it is neither true nor false")
+            warnings.append("x-deliver-ahead has no effect, because it is neither true nor false")
         }
         let timeout = configuration.acknowledgementTimeout
         if timeout.isConfigured, timeout.value != .zero, queue.type != .stream,
             !topology.followsConsumerTimeout(queue), topology.effectiveArguments(of: queue)["consumer-timeout"] == nil
         {
-            sentences.append(
+            warnings.append(
                 "consumer_timeout applies only to quorum queues; the policy key consumer-timeout applies to all")
         }
-        return sentences
+        return warnings
     }
 
-    /// Logs each sentence once, with the first queue that it is true of.
-    mutating func log(_ sentences: [String], of queue: QueueRecord, to logger: Logger) {
-        for sentence in sentences where logged.count < IgnoredSettings.logLimit && logged.insert(sentence).inserted {
+    /// Logs each warning once, naming the first queue that it applies to.
+    mutating func log(_ warnings: [String], of queue: QueueRecord, to logger: Logger) {
+        for sentence in warnings where logged.count < IgnoredSettings.logLimit && logged.insert(sentence).inserted {
             logger.warning("\(sentence)", metadata: ["queue": "\(queue.name)", "vhost": "\(queue.vhost)"])
         }
     }
 }
 
 extension GatewayConnection {
-    /// Counts a message that asks for a delay in a form that has no effect, and logs ever fewer of them.
+    /// Counts a message whose delay header has no effect. Logs a warning whenever the count is a power of two.
     @inline(never)
     package func noteIgnoredDelay() {
         gateway.statistics.ignoredDelays += 1

@@ -3,12 +3,12 @@ import Primitives
 package import QuorumQueue
 package import Topology
 
-/// Derives the `JobHeader` of a message from the settings of a queue that deduplicates.
+/// Derives the `JobHeader` (deduplication key and action) of a message from its queue's deduplication settings.
 struct JobRule {
     private let settings: Deduplication
     private let source: GroupKeySource
     private let seed: UInt64
-    /// What `x-cancel` means. Where it cancels nothing, it must not keep the next job out.
+    /// The action for `x-cancel`. If the queue does not cancel jobs, the message must not block the next job's key.
     private let cancellation: JobHeader.Action
 
     /// Nil if the queue does not deduplicate.
@@ -30,8 +30,7 @@ struct JobRule {
         return header(marks, marks.cancels ? cancellation : settings.replaces ? .replace : .drop)
     }
 
-    /// The header for a message that is moved, imported or restored. A dead letter or a cancellation held no key
-    /// before, and gets none now.
+    /// The header for a message that is moved, imported or restored. Dead letters and cancellations get no key.
     func header(copying envelope: UnsafeRawBufferPointer, _ action: JobHeader.Action) -> JobHeader? {
         guard let view = try? MessageView(envelope), view.deaths == 0,
             let marks = JobMarks(view, body: view.body, key: source, seed: seed), !marks.cancels

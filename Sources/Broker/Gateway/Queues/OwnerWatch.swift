@@ -5,18 +5,19 @@ import QueueClient
 import QuorumQueue
 import Topology
 
-/// Decides when publishers stop waiting for a node-local queue whose node is silent. The queue is kept for much longer,
-/// in case the node is only paused.
+/// Decides when publishers stop waiting for a node-local queue whose node (its owner) is silent, that is, unreachable.
+/// The queue is kept much longer, in case the node is only paused. Meanwhile its messages are confirmed from a spool: a
+/// copy in the cluster metadata (hinted handoff).
 final class OwnerWatch {
-    /// Counted from the suspicion. With the failure timeout and the ticks, that is less than three seconds.
+    /// Measured from when the node is reported down. With the failure timeout and ticks, the total is under 3 seconds.
     private static let silenceLimit = Interval.milliseconds(2_500)
 
     private unowned let handle: QueueHandle
     private let owner: NodeID
     private(set) var isSilent = false
-    /// The messages that were not kept for the queue during the silence.
+    /// The number of messages that were dropped while the node was silent.
     private var missedCount: UInt64 = 0
-    /// Set from the first confirm that was needed during a silence until the queue has answered.
+    /// Set from the first confirm that is needed while the node is silent, until the queue has answered.
     private(set) var spool: SpoolWriter?
     private let memory: ClientMemory
     /// The unanswered bytes that count as the node's `ClientMemory.keptBytes`, instead of against the loop's budget.
@@ -32,7 +33,7 @@ final class OwnerWatch {
 
     private var gateway: GatewayLoop { handle.gateway }
 
-    /// Follows the silence and the return of the node, and returns whether publishers have just stopped waiting.
+    /// Updates `isSilent`, and returns whether it has just become true.
     func review() -> Bool {
         if spool?.finish() == true { spool = nil }
         guard let since = gateway.messaging.silentSince[owner] else {
@@ -46,13 +47,13 @@ final class OwnerWatch {
             gateway.now - since >= OwnerWatch.silenceLimit && gateway.lease.isHeld
             && gateway.lease.state(of: owner) == .down
         let wasSilent = isSilent
-        isSilent = isDue && !mustAnswerItself
+        isSilent = isDue && !isSpoolingUnsafe
         if isSilent { countKeptBytes() }
         return isSilent && !wasSilent
     }
 
-    /// Whether the queue could refuse the kept messages, replace newer ones by them, or close their sessions early.
-    private var mustAnswerItself: Bool {
+    /// Whether spooling is unsafe: the queue could refuse the messages, let them replace newer ones, or end sessions.
+    private var isSpoolingUnsafe: Bool {
         let topology = gateway.node.topology
         guard topology.isEnabled(.spools), let record = topology.queue(group: handle.group) else { return true }
         return gateway.refusesWhenFull(record) || topology.deduplication(of: record).replaces
@@ -62,22 +63,21 @@ final class OwnerWatch {
     /// The bytes that this node can still keep for all queues on silent nodes.
     private var room: Int { LargeBodies.limit(of: gateway.configuration.resourceLimits) / 2 - memory.keptBytes }
 
-    /// Whether another message can be kept.
     var hasRoom: Bool { !handle.client.isBlocked && room > 0 }
 
-    /// What exceeds the room stays in the loop's budget, which stops the publishers that cannot miss messages.
+    /// Bytes beyond `room` stay in the loop's budget, which blocks the publishers whose messages must not be dropped.
     func countKeptBytes() {
         keptBytes = min(handle.client.unansweredBytes, keptBytes + max(0, room))
         handle.noteUnanswered()
     }
 
-    /// Releases the kept bytes that the queue has answered, and returns the others.
+    /// Stops counting the kept bytes that the queue has answered, and returns the rest.
     func keptBytes(among unanswered: Int) -> Int {
         keptBytes = min(keptBytes, unanswered)
         return keptBytes
     }
 
-    /// Calls `confirm` with the number of a session's last command that is safe without the queue's node.
+    /// Calls `confirm` with the sequence number of the session's last command that the spool has stored.
     func whenSpooled(_ session: SessionID, _ confirm: @escaping (_ through: UInt64) -> Void) {
         if spool == nil { spool = SpoolWriter(handle) }
         spool?.whenSpooled(session, confirm)

@@ -47,7 +47,7 @@ private final class PeekSession: QueueSessionDelegate {
         answer(nil)
     }
 
-    /// The messages precede this event. If they are incomplete, they were lost with the leader, so the peek is retried.
+    /// The messages precede this event. If some are missing, they were lost in a leader change, so retry the peek.
     func applied(through: UInt64) {
         guard through >= sequence else { return }
         handle.close(session)
@@ -63,8 +63,8 @@ private final class PeekSession: QueueSessionDelegate {
     func delivered(consumer: UInt32, firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies) {
         guard let expected else { return }
         for body in bodies {
-            let behind = expected.count - min(expected.count, UInt64(messages.count) + 1)
-            messages.append(PeekedMessage(message: body, history: history, remaining: expected.remaining + behind))
+            let following = expected.count - min(expected.count, UInt64(messages.count) + 1)
+            messages.append(PeekedMessage(message: body, history: history, remaining: expected.remaining + following))
         }
         finishIfComplete()
     }

@@ -2,14 +2,14 @@ import Primitives
 import QueueClient
 import Topology
 
-/// The closed sessions of one queue whose clients have not been told yet. A client that is told may use the queue
-/// through another connection at once, and must not overtake its own commands.
+/// Delays the replies to channel and connection closes until their sessions' commands have taken effect in one queue.
+/// After the reply, the client may use the queue on another connection, and must not overtake its own commands.
 final class PendingCloses {
-    /// How long a close waits. If the queue has no leader, the time runs from when it lost it.
+    /// The longest wait for a close. If the queue has no leader, it is measured from the loss of the leader.
     static let timeout = Interval.seconds(1)
 
     enum Goal {
-        /// The commands are ahead of all that this node's other event loops send later. That needs no sync.
+        /// The commands precede everything that this node's other event loops send later. This needs no disk sync.
         case sent
         /// The commands are committed, so clients of all nodes see their effect.
         case committed
@@ -26,10 +26,10 @@ final class PendingCloses {
     }
 
     private unowned let handle: QueueHandle
-    /// Each is in the order of the batches.
+    /// Both rings are in batch order.
     private var sending = Ring<Close>()
     private var committing = Ring<Close>()
-    /// The last batch that the node was asked about, and the last that it has sent.
+    /// The last batch for which `whenSent` was called, and the last batch that the node has sent.
     private var askedThrough: UInt64 = 0
     private var sentThrough: UInt64 = 0
 
@@ -58,7 +58,7 @@ final class PendingCloses {
             }
         }
         finishSent()
-        while let first = committing.first, isOver(first) {
+        while let first = committing.first, isFinished(first) {
             committing.popFirst()
             guard first.goal == .deletedIfUnused, gateway.now < first.deadline,
                 let queue = gateway.queues.existing(handle.group)
@@ -66,19 +66,19 @@ final class PendingCloses {
                 first.done()
                 continue
             }
-            // A queue that is about to be deleted answers only with its deletion.
+            // A queue that is about to be deleted answers a count request only with `queueGone`.
             queue.requestCounts(deadline: first.deadline) { _ in first.done() }
         }
     }
 
     private func finishSent() {
-        while let first = sending.first, first.batch <= sentThrough || isOver(first) {
+        while let first = sending.first, first.batch <= sentThrough || isFinished(first) {
             sending.popFirst()
             first.done()
         }
     }
 
-    private func isOver(_ close: Close) -> Bool {
+    private func isFinished(_ close: Close) -> Bool {
         handle.client.isGone || handle.client.isAnswered(batch: close.batch) || gateway.now >= close.deadline
     }
 }

@@ -5,7 +5,6 @@ import QuorumQueue
 
 /// The broker's own publishing sessions, one for each target queue. Idle sessions are closed.
 final class PublishTargets {
-    /// A session is closed after being idle for this long.
     static let idleLimit = Interval.seconds(10)
 
     fileprivate var targets: [GroupID: PublishTarget] = [:]
@@ -17,7 +16,6 @@ final class PublishTargets {
 
     var isEmpty: Bool { targets.isEmpty }
 
-    /// The target for a queue, opened when it is first needed.
     func target(_ group: GroupID, _ gateway: GatewayLoop) -> PublishTarget {
         if let known = targets[group] { return known }
         let handle = gateway.queues.handle(for: group)
@@ -52,7 +50,7 @@ final class PublishTarget: QueueSessionDelegate {
     private var lastUse: Instant
     /// The sequence number of the last message that the queue refused.
     private var lastRefusal: UInt64 = 0
-    /// Whether the queue has closed the session, and would accept a new one.
+    /// Whether the queue has ended the session but would accept a new one.
     private(set) var hasExpired = false
 
     fileprivate init(_ handle: QueueHandle, _ session: SessionID, among all: PublishTargets) {
@@ -68,7 +66,7 @@ final class PublishTarget: QueueSessionDelegate {
 
     var hasReachableLeader: Bool { handle.client.leader.map { handle.gateway.node.isUp($0) } ?? false }
 
-    /// Whether the queue has refused a message whose sender has yet to be told.
+    /// Whether the queue has refused a message whose callback has not been called yet.
     var hasUnreportedRefusal: Bool { unconfirmed.first.map { $0.sequence <= lastRefusal } ?? false }
 
     /// - Parameter answer: called later with the outcome, unless this returns false.

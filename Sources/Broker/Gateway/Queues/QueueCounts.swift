@@ -6,7 +6,6 @@ package struct QueueCounts: Hashable, Sendable {
     package static let empty = QueueCounts(ready: 0, unacknowledged: 0, consumers: 0)
 }
 
-/// The result of asking a queue's leader for its counts.
 package enum CountsAnswer: Hashable, Sendable {
     case counts(QueueCounts)
     case queueGone

@@ -15,14 +15,14 @@ package final class QueueDeclarer {
 
     private var node: any BrokerNode { gateway.node }
 
-    /// The type of queues that are declared in a virtual host without one; nil if they get classic defaults.
+    /// The type for queues that are declared without one in a virtual host; nil if they get classic defaults.
     package func defaultQueueType(in vhost: String) -> QueueType? {
         node.topology.virtualHost(vhost).flatMap { QueueType(rawValue: $0.defaultQueueType) }
             ?? gateway.configuration.queueDefaults.type ?? (node.topology.hasEarlierDefaults ? .quorum : nil)
     }
 
-    /// The type of a queue whose arguments do not name one; nil if nothing asks for a type. `x-max-priority` implies a
-    /// classic queue, and an argument that streams lack implies a queue even where the default is a stream.
+    /// The type of a queue whose arguments name none; nil if nothing implies a type. `x-max-priority` implies a classic
+    /// queue. An argument that streams lack implies a quorum queue even if the default type is stream.
     func type(impliedBy arguments: FieldTable, in vhost: String) -> QueueType? {
         guard arguments["x-max-priority"] == nil else { return .classic }
         guard let type = defaultQueueType(in: vhost) else {
@@ -60,7 +60,7 @@ package final class QueueDeclarer {
         _ request: QueueRequest, _ arguments: QueueArguments, vhost: String, user: String, connection: UInt64?,
         isAnywhere: Bool = false
     ) -> QueueDeclaration {
-        // Released versions accept any tag, so it cannot be refused.
+        // Earlier releases accept any tag, so an unsupported tag is logged instead of refused.
         if let tag = request.arguments["x-member-placement-tag"], tag.text != "az",
             !hasReportedPlacementTag
         {
@@ -82,7 +82,7 @@ package final class QueueDeclarer {
         var declaration = QueueDeclaration(
             vhost: vhost, name: request.name, durable: request.durable, autoDelete: request.autoDelete,
             arguments: arguments.arguments, placement: placement, user: user)
-        // Older nodes would not give an imported queue these defaults. A cluster at the first level is new.
+        // Older nodes would not give an imported queue these defaults. A cluster at the first feature level is new.
         declaration.wantsClassicDefaults =
             arguments.wantsClassicDefaults
             && (node.topology.isEnabled(.untypedQueueDefaults) || node.topology.featureLevel == .first)
@@ -109,8 +109,8 @@ package final class QueueDeclarer {
         return gateway.configuration.queueDefaults.groupSize
     }
 
-    /// Chooses the members of a new group. This node, where the client is, is one of them unless `isAnywhere`, or it
-    /// is being removed or has an alarm. It is then also the preferred leader, unless `isBalanced`.
+    /// Chooses the replicas of a new queue. This node is one of them, unless `isAnywhere` is set, it is being removed,
+    /// or it has an alarm. If it is a replica, it is also the preferred leader, unless `isBalanced` is set.
     package func placeQuorumQueue(size: Int, isBalanced: Bool, isAnywhere: Bool = false) -> QueuePlacement {
         let here = node.nodeID
         var candidates = node.members
@@ -124,10 +124,10 @@ package final class QueueDeclarer {
     }
 
     package func eligibleNodes(among members: [NodeID]) -> EligibleNodes {
-        // A small cluster has no scoped alarms, because an alarm blocks all publishers wherever their queues are.
-        let isBlind =
+        // A small cluster has no per-node (`scoped`) alarms, because any alarm blocks all of its publishers.
+        let ignoresAlarms =
             gateway.planted(.placesOnAlarmedNodes) || !gateway.isMainLoop && gateway.planted(.keepsAlarmsOnMainLoop)
-        let alarmed = isBlind ? [] : gateway.alarms.active.scoped.keys.sorted()
+        let alarmed = ignoresAlarms ? [] : gateway.alarms.active.scoped.keys.sorted()
         return EligibleNodes(
             members, isUp: { $0 == node.nodeID || node.isUp($0) && gateway.lease.state(of: $0) == .serving },
             alarmed: alarmed,
@@ -136,7 +136,7 @@ package final class QueueDeclarer {
     }
 
     func reportIgnoredSettings(of queue: QueueRecord) {
-        let sentences = IgnoredSettings.of(queue, in: node.topology, gateway.configuration)
-        ignoredSettings.log(sentences, of: queue, to: gateway.logger)
+        let warnings = IgnoredSettings.of(queue, in: node.topology, gateway.configuration)
+        ignoredSettings.log(warnings, of: queue, to: gateway.logger)
     }
 }

@@ -25,8 +25,8 @@ package struct QueueDeleter {
             && node.topology.effectiveArguments(of: record)["dead-letter-exchange"] != nil
     }
 
-    /// Seals a queue against new messages if the conditions hold. Gives up when `isAwaited` returns false. `answer`
-    /// receives the outcome, or nil if the queue no longer exists.
+    /// Seals a queue, so that it refuses new messages, if the conditions hold. Gives up when `isAwaited` returns false.
+    /// `answer` receives the outcome, or nil if the queue no longer exists.
     func seal(
         _ record: QueueRecord, _ conditions: SealConditions, while isAwaited: @escaping () -> Bool,
         _ answer: @escaping (Outcome?) -> Void
@@ -76,7 +76,7 @@ package struct QueueDeleter {
         }
     }
 
-    /// Precedes an unconditional deletion: calls `action` once the queue has no pending dead letters, or on timeout.
+    /// Calls `action` once the queue has no pending dead letters, or on timeout. Used before an unconditional deletion.
     package func afterDeadLetters(
         _ record: QueueRecord, within timeout: Interval = deadLetterTimeout, _ action: @escaping () -> Void
     ) {

@@ -4,7 +4,7 @@ import QueueClient
 import QuorumQueue
 import Topology
 
-/// What a gateway must know of a queue's message groups, delivery limits and deduplication.
+/// A queue's settings for message groups, delivery limits and deduplication, as far as the gateway needs them.
 final class WorkQueueTraits {
     fileprivate let keySource: GroupKeySource?
     fileprivate let hasWideGroups: Bool
@@ -26,7 +26,7 @@ final class WorkQueueTraits {
 }
 
 extension QueueHandle {
-    /// Read from the metadata when they are first needed after a change.
+    /// Cached; read from the metadata on first use after a change.
     var workQueue: WorkQueueTraits? {
         if mayBeWorkQueue && knownTraits == nil, let record = gateway.node.topology.queue(group: group) {
             knownTraits = WorkQueueTraits(of: record, in: gateway.node.topology)
@@ -62,7 +62,7 @@ extension QueueHandle {
         }
     }
 
-    /// Returns nil, without publishing, unless the message has a floor, or a key in a queue that deduplicates.
+    /// Publishes a message that has a `DeadLetterFloor` or a deduplication key. Returns nil for any other message.
     @inline(never)
     private func publishSingly(
         _ session: SessionID, _ options: PublishOptions, _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer,

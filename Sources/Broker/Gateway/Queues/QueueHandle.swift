@@ -13,9 +13,9 @@ final class QueueHandle {
     var client: QueueClient
     /// Session delegates by session number, excluding sessions that are closing.
     private var delegates: [UInt64: any QueueSessionDelegate] = [:]
-    /// Listed in `Flushing.dirtyQueues`.
+    /// Whether the handle is in `Flushing.dirtyQueues`.
     var isDirty = false
-    /// Listed in `Flushing.heldUp`.
+    /// Whether the handle is in `Flushing.deferredQueues`.
     var isHeldUp = false
 
     /// False once `workQueue` is known to be nil, so that other queues test only this flag.
@@ -29,14 +29,13 @@ final class QueueHandle {
     var waiters: [Publisher] = []
     /// Connections that are not read until the queue catches up, even if their channels close.
     private var heldConnections: [GatewayConnection] = []
-    /// When a sweep first saw publishers waiting for this queue.
+    /// When a tick first saw publishers waiting for this queue.
     private var congestedSince: Instant?
     private(set) var isStalled = false
-    /// When a sweep first saw sessions without a leader.
+    /// When a tick first saw sessions without a leader.
     var leaderlessSince: Instant?
     /// Nil until a close has to wait.
     private(set) var closes: PendingCloses?
-    /// Pending count requests, by request ID.
     private var countRequests: [UInt64: CountRequest] = [:]
 
     private struct CountRequest {
@@ -73,14 +72,14 @@ final class QueueHandle {
     // MARK: Sessions
 
     /// Opens a session for the delegate that `make` returns.
-    func open<User: QueueSessionDelegate>(_ make: (SessionID) -> User) -> User {
+    func open<Delegate: QueueSessionDelegate>(_ make: (SessionID) -> Delegate) -> Delegate {
         let session = client.openSession(number: gateway.nextNumber())
         // The leader's metadata may lack the stream's record, in which case it would treat the stream as a queue.
         if let initialOffset { client.perform(session, .create(initialOffset: initialOffset)) }
-        let user = make(session)
-        delegates[session.number] = user
+        let delegate = make(session)
+        delegates[session.number] = delegate
         markDirty()
-        return user
+        return delegate
     }
 
     /// Closes a session after its pending commands. Its delegate receives no further events.
@@ -90,20 +89,20 @@ final class QueueHandle {
         markDirty()
     }
 
-    /// As `close`, for a client that has gone: see `QueueClient.leaveSession`.
+    /// Like `close`, for a client that has disconnected; see `QueueClient.leaveSession`.
     func leave(_ session: SessionID) {
         guard removeDelegate(of: session) else { return }
         client.leaveSession(session)
         markDirty()
     }
 
-    /// Calls `done` when the closes so far have reached the goal, or the queue has been given enough time.
+    /// Calls `done` when the sessions closed so far have reached the goal, or after `PendingCloses.timeout`.
     func whenClosed(_ goal: PendingCloses.Goal, _ done: @escaping () -> Void) {
         if closes == nil { closes = PendingCloses(self) }
         closes?.wait(until: goal, done)
     }
 
-    /// Returns whether the session is to be closed now.
+    /// Returns whether to close the session now. The `SpoolWriter` may close it later instead.
     private func removeDelegate(of session: SessionID) -> Bool {
         delegates.removeValue(forKey: session.number) != nil && ownerWatch?.spool?.defersClose(of: session) != true
     }
@@ -132,7 +131,7 @@ final class QueueHandle {
         }
     }
 
-    /// Whether the unanswered commands exceed what messages already in flight at the time of a stall can explain.
+    /// Whether there are more unanswered commands than the messages in flight at the start of a stall can explain.
     var isOverfull: Bool {
         client.unansweredBytes >= 3 * QueueClient.byteLimit || client.unansweredCommands >= 3 * QueueClient.commandLimit
     }
@@ -175,14 +174,14 @@ final class QueueHandle {
 
     func reviewOwner() {
         guard ownerWatch?.review() == true else { return }
-        for (_, user) in delegates.sorted(by: { $0.key < $1.key }) { user.ownerIsSilent() }
+        for (_, delegate) in delegates.sorted(by: { $0.key < $1.key }) { delegate.ownerIsSilent() }
         releasePublishers()
     }
 
     // MARK: Withdrawing commands
 
-    /// Withdraws a command if its caller stops waiting. Otherwise a purge delayed by a broken peer link could arrive
-    /// hours later and remove messages published since.
+    /// Withdraws a command if its caller stops waiting. Otherwise a purge that a broken peer link has delayed could
+    /// arrive hours later and remove newer messages.
     func limit(
         _ sequence: UInt64, of session: SessionID, while isAwaited: @escaping () -> Bool,
         withdrawn: @escaping () -> Void = {}
@@ -249,7 +248,7 @@ final class QueueHandle {
     private func gone() {
         let ended = delegates.sorted { $0.key < $1.key }
         delegates.removeAll()
-        for (_, user) in ended { user.ended(.queueGone) }
+        for (_, delegate) in ended { delegate.ended(.queueGone) }
         let asked = countRequests.sorted { $0.key < $1.key }
         countRequests.removeAll()
         for (_, waiting) in asked { waiting.answer(.queueGone) }

@@ -17,7 +17,6 @@ package final class QueueHandles {
     /// In a deterministic order.
     private var sorted: [QueueHandle] { byGroup.values.sorted { $0.group < $1.group } }
 
-    /// Returns this event loop's handle for a queue, and creates it on first use.
     func handle(for group: GroupID) -> QueueHandle {
         if let known = byGroup[group] { return known }
         let handle = QueueHandle(group: group, gateway: gateway, generation: gateway.nextClientGeneration())
@@ -49,7 +48,7 @@ package final class QueueHandles {
         byGroup[handle.group] = nil
     }
 
-    /// Returns a queue's handle for requests made outside a client's channel; nil if the queue was deleted.
+    /// Returns a queue's handle; nil if the queue was deleted. Used for requests outside a client's channel.
     func existing(_ group: GroupID) -> QueueHandle? {
         node.topology.queue(group: group).map { _ in handle(for: group) }
     }
@@ -77,7 +76,7 @@ package final class QueueHandles {
         }
     }
 
-    /// Returns the reachable member of a queue that follows `last` in a cycle, or `last` if there is no other.
+    /// Returns the next reachable member after `last`, round-robin, or `last` if there is no other.
     private func nextMember(of group: GroupID, after last: NodeID) -> NodeID {
         guard !gateway.planted(.guessesLeader) else { return last }
         let members = node.topology.queue(group: group)?.members ?? []
@@ -85,7 +84,7 @@ package final class QueueHandles {
         return reachable.first { $0 > last } ?? reachable.first ?? last
     }
 
-    /// Whether enough of a queue's voters are up for it to have a leader. A leader may reach more than this node does.
+    /// Whether enough of a queue's voters are up to elect a leader. A live remote leader counts as proof.
     func hasLiveMajority(_ group: GroupID) -> Bool {
         if let handle = byGroup[group], handle.client.isAttached, let leader = handle.client.leader,
             leader != node.nodeID, node.isUp(leader)
@@ -154,8 +153,8 @@ package final class QueueHandles {
                 idle.append(handle)
             }
         }
-        // An operation that waited for another queue's counts may have started to use an idle handle.
-        // A handle that is held up stays, so that `Flushing.heldUp` never lists a queue twice.
+        // A callback above may have started to use an idle handle, so check again. A deferred handle is kept, so that
+        // `Flushing.deferredQueues` never lists a queue twice.
         for handle in idle where handle.client.isIdle && !handle.isHeldUp { forget(handle) }
     }
 }

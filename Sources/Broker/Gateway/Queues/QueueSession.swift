@@ -8,7 +8,7 @@ import Topology
 protocol QueueConsumer: AnyObject {
     /// Delivers envelopes with consecutive delivery numbers, starting at `firstNumber`.
     func deliver(firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies)
-    /// For a link's consumer: a message's position in the queue is its delivery number plus this, modulo 2⁶⁴.
+    /// For a shovel or federation link: the delivery number plus this, modulo 2⁶⁴, is the position in the queue.
     var positionOffset: UInt64? { get set }
     /// See `LeaderEvent.creditStatus`.
     func creditStatus(skippedThrough: UInt64, isActive: Bool)
@@ -40,25 +40,25 @@ final class QueueSession: QueueSessionDelegate {
     let handle: QueueHandle
     let channel: GatewayChannel
     let id: SessionID
-    /// Publishes in confirm mode without an answer.
+    /// The publishes that the queue has not confirmed yet.
     private var publishes = PublishRuns()
     /// The routing state of those publishes. Each mark applies from sequence number `first` on.
     private var marks = Ring<(first: UInt64, mark: RoutingMark)>()
     /// Consumers by number, starting at 1. Number 0 is reserved for gets.
     private var consumers: [UInt32: any QueueConsumer] = [:]
-    private var hasGets = false
-    /// A get that was given a message which has not arrived yet.
+    private var hasIssuedGet = false
+    /// A get for which the queue has reported a message whose body has not arrived yet.
     private var pendingGet: (remaining: UInt64, answer: (Got) -> Void)?
     private var nextConsumer: UInt32 = 1
     /// Log messages about undeliverable messages are suppressed until this time.
-    private var silentUntil = Instant.zero
+    private var logSuppressedUntil = Instant.zero
     /// Commands with a pending callback, in sequence order.
     private var waiting = Ring<Waiting>()
-    /// The round of the channel's link that the queue was last told of.
+    /// The `LinkRound` that was last sent to the queue.
     private var round: LinkRound?
-    /// The sequence number of the last command that has requeued messages.
+    /// The sequence number of the last requeue command.
     private var lastRequeue: UInt64 = 0
-    /// Whether the queue has refused a part of the current transaction's share.
+    /// Whether the queue has refused any message of the current transaction.
     private var hasRefusedTransaction = false
 
     init(handle: QueueHandle, channel: GatewayChannel, id: SessionID) {
@@ -67,7 +67,7 @@ final class QueueSession: QueueSessionDelegate {
         self.id = id
     }
 
-    /// What another connection could still miss if the session were closed now; nil if nothing.
+    /// What a close must wait for so that other connections see this session's effects; nil if it need not wait.
     var closeGoal: PendingCloses.Goal? {
         if nextConsumer > 1 && channel.access.topology.autoDeletesExchange(withQueue: handle.group) {
             return .deletedIfUnused
@@ -79,7 +79,7 @@ final class QueueSession: QueueSessionDelegate {
 
     func close() {
         // Messages that a get took but the client never saw are requeued without counting as delivered.
-        if hasGets { handle.client.return(id, consumer: 0, 1...CommandLimits.number, .unused) }
+        if hasIssuedGet { handle.client.return(id, consumer: 0, 1...CommandLimits.number, .unused) }
         consumers.removeAll()
         pendingGet = nil
         waiting.removeAll()
@@ -88,7 +88,6 @@ final class QueueSession: QueueSessionDelegate {
 
     private var publisher: Publisher { channel.publisher }
 
-    /// Whether the queue has a leader, as far as is known.
     var hasLeader: Bool { handle.client.leader != nil && channel.gateway.queues.hasLiveMajority(handle.group) }
 
     // MARK: Commands
@@ -124,13 +123,14 @@ final class QueueSession: QueueSessionDelegate {
         if body.count >= LargeBodies.minSize { handle.noteUnanswered() }
     }
 
-    /// Keeps the message for the node's return, and confirms it from a spool, while there is room.
+    /// For a node-local queue on an unreachable node: buffers the message while there is room, and confirms it from a
+    /// spool (a copy in the cluster metadata).
     @inline(never)
     private func publishToSilentNode(_ body: UnsafeRawBufferPointer, tag: UInt64, _ watch: OwnerWatch) {
         let hasRoom = watch.hasRoom
         guard hasRoom || !mayMissMessages else {
             watch.noteMissedMessage()
-            // A channel for each message still adds the commands that open and close its session.
+            // A client that opens a channel per message still adds commands to open and close sessions.
             if handle.isOverfull { publisher.block(on: handle, size: 0) }
             return tag == 0 ? () : publisher.confirm(tag...tag, isStored: false)
         }
@@ -140,8 +140,8 @@ final class QueueSession: QueueSessionDelegate {
         if !hasRoom && handle.client.isBlocked { publisher.block(on: handle, size: body.count) }
     }
 
-    /// Whether the queue's node is silent, and the publisher goes on without it if there is no room. One that expects
-    /// an answer waits instead, and so does one that can be stopped by its credit.
+    /// Whether messages may be dropped because the queue's node is unreachable and the buffer is full. A publisher that
+    /// expects confirms, or that credit can stop, waits instead.
     var mayMissMessages: Bool {
         handle.ownerWatch?.isSilent == true && publisher.linkRound == nil && !publisher.isAnswered
             && !channel.connection.limitsPublishersByCredit
@@ -154,12 +154,12 @@ final class QueueSession: QueueSessionDelegate {
 
     func beginGroup(commands: Int, bytes: Int) { handle.client.beginGroup(id, commands: commands, bytes: bytes) }
 
-    /// Announces the first batch of a transaction's messages, and those in later batches that are sure to need room.
+    /// Announces a transaction's first batch, with the size of the later messages that are sure to need room.
     func beginTransactionPart(laterMessages: Int, laterBytes: Int) {
         hasRefusedTransaction = false
-        let share = TransactionPart(
+        let part = TransactionPart(
             .first, laterMessages: UInt32(clamping: laterMessages), laterBytes: UInt32(clamping: laterBytes))
-        handle.client.announce(share, in: id)
+        handle.client.announce(part, in: id)
     }
 
     func continueTransactionPart() {
@@ -190,25 +190,24 @@ final class QueueSession: QueueSessionDelegate {
         }
     }
 
-    /// - Parameter heard: called when the queue has applied the change. All earlier deliveries have arrived by then.
-    func setPrefetch(_ consumer: UInt32, _ prefetch: UInt32, _ heard: @escaping () -> Void) {
-        wait(for: handle.client.setPrefetch(id, consumer: consumer, prefetch)) { _ in heard() }
+    /// - Parameter done: called when the queue has applied the change. All earlier deliveries have arrived by then.
+    func setPrefetch(_ consumer: UInt32, _ prefetch: UInt32, _ done: @escaping () -> Void) {
+        wait(for: handle.client.setPrefetch(id, consumer: consumer, prefetch)) { _ in done() }
     }
 
-    /// The ID by which the queue identifies a consumer of this session.
     func name(of consumer: UInt32) -> ConsumerID { ConsumerID(session: id, number: consumer) }
 
-    /// Whether every node understands `setPaused`.
+    /// Whether every node supports `setPaused`.
     var canPause: Bool { channel.access.topology.isEnabled(.pausedDeliveries) }
 
-    /// Asks the queue's leader to hold a consumer's deliveries back, or to send them again.
+    /// Asks the queue's leader to pause or resume a consumer's deliveries.
     func setPaused(_ consumer: UInt32, _ isPaused: Bool) {
         precondition(canPause || !isPaused, "a node of the previous release would reset the link")
         handle.client.setPaused(id, consumer: consumer, isPaused)
         handle.markDirty()
     }
 
-    /// Returns the messages that the queue's leader holds back for a paused consumer.
+    /// Requeues the messages that the queue's leader has assigned to a paused consumer and not sent.
     ///
     /// - Returns: the last of their delivery numbers; nil if there are none.
     func returnHeld(_ consumer: UInt32) -> UInt64? {
@@ -216,7 +215,7 @@ final class QueueSession: QueueSessionDelegate {
         return handle.client.returnHeld(id, consumer: consumer)
     }
 
-    /// Sets the highest delivery number of a consumer with credit.
+    /// Sets the highest delivery number that the queue may assign to a consumer with credit.
     func setCredit(_ consumer: UInt32, limit: UInt64) {
         handle.client.setCredit(id, consumer: consumer, limit: limit, drains: false)
         handle.markDirty()
@@ -253,8 +252,8 @@ final class QueueSession: QueueSessionDelegate {
     }
 
     func get(autoAck: Bool, _ answer: @escaping (Got) -> Void) {
-        hasGets = true
-        // Pauses, delivery limits and the slots of message groups do not apply to an operator.
+        hasIssuedGet = true
+        // Pauses, delivery limits and the per-group limits of message groups do not apply to an operator.
         let isExempt =
             !autoAck && channel.connection.isOperatorRequest && channel.access.topology.isEnabled(.workQueues)
         let sequence = isExempt ? handle.client.takeMessage(id) : handle.client.get(id, autoAck: autoAck)
@@ -378,13 +377,16 @@ final class QueueSession: QueueSessionDelegate {
 
     func consumerGone(_ consumer: UInt32) { consumers.removeValue(forKey: consumer)?.endedByQueue() }
 
-    /// A link's messages are safe at its source, so it keeps waiting. So does the commit of a settlement.
+    /// Confirms publishes from the spool. A shovel or federation link keeps waiting, because its source still has the
+    /// messages. A commit that includes settlements keeps waiting too.
     func ownerIsSilent() {
         guard publisher.linkRound == nil, !publishes.isEmpty || waiting.first?.isForCommit == true else { return }
         handle.ownerWatch?.whenSpooled(id) { [self] last in
             guard !channel.hasEnded else { return }
             for tags in takePublishes(through: last) { publisher.confirm(tags) }
-            while nextConsumer == 1, !hasGets, let first = waiting.first, first.isForCommit, first.sequence <= last {
+            while nextConsumer == 1, !hasIssuedGet, let first = waiting.first, first.isForCommit,
+                first.sequence <= last
+            {
                 waiting.popFirst()
                 first.answer(.done)
             }
@@ -417,8 +419,8 @@ final class QueueSession: QueueSessionDelegate {
         channel.adapter?.fail(.unavailable(reason))
     }
 
-    /// Answers everything that waited for the deleted queue. A transient queue may have ended with its node, so its
-    /// unconfirmed publishes are refused, unless the protocol has turned that off.
+    /// Answers everything that waited for the deleted queue. A node-local queue may have been lost with its node, so
+    /// its unconfirmed publishes are refused if `refusesForDeletedTransientQueues` is set.
     private func queueGone() {
         let lost = takePublishes(through: .max)
         if handle.isTransient && publisher.refusesForDeletedTransientQueues {
@@ -440,8 +442,8 @@ final class QueueSession: QueueSessionDelegate {
 
     /// Logs that a message stays in its queue, at most once a minute.
     func logUndeliverable(_ reason: UndeliverableReason, in queue: String) {
-        guard channel.gateway.now >= silentUntil else { return }
-        silentUntil = channel.gateway.now + .seconds(60)
+        guard channel.gateway.now >= logSuppressedUntil else { return }
+        logSuppressedUntil = channel.gateway.now + .seconds(60)
         reason.log(in: queue, for: channel.connection, to: channel.gateway.logger)
     }
 }

@@ -13,11 +13,11 @@ protocol QueueSessionDelegate: AnyObject {
     func locate(_ consumer: UInt32, offset: UInt64)
     /// See `LeaderEvent.creditStatus`.
     func creditStatus(of consumer: UInt32, skippedThrough: UInt64, isActive: Bool)
-    /// Another consumer has taken the place of this one.
+    /// The queue has replaced this consumer with another.
     func consumerGone(_ consumer: UInt32)
     /// See `LeaderEvent.recalled`.
     func recalled(_ numbers: ClosedRange<UInt64>)
-    /// The queue is node-local, and its node has been silent for so long that clients should not wait for it.
+    /// The queue is node-local, and its node has been unreachable for so long that clients should stop waiting.
     func ownerIsSilent()
     /// The session has ended without being closed by its delegate. No further events follow.
     func ended(_ end: SessionEnd)

@@ -13,7 +13,7 @@ package struct RestoredMessage: Sendable {
     fileprivate var unknownFormat: UInt8?
 
     var bodyLength: Int { message.count - Int(options.headLength) }
-    /// What the message needs of a queue's length limits: nil if it is delayed, and otherwise its body's length.
+    /// The size that counts towards a queue's length limits: the body's length, or nil if the message is delayed.
     package var readyLength: Int? { options.delay == nil ? bodyLength : nil }
 
     /// Prepares a stored message for another queue. Its TTL starts again, and its delivery count is not kept.
@@ -48,7 +48,7 @@ extension RestoredMessage {
     /// Returns the message without its additional routing keys, which nodes of older releases cannot read.
     ///
     /// - Parameter knowsDeaths: whether those nodes can read the origin of a dead letter.
-    fileprivate func older(knowsDeaths: Bool) -> RestoredMessage {
+    fileprivate func downgraded(knowsDeaths: Bool) -> RestoredMessage {
         message.withUnsafeBytes { buffer in
             guard let view = try? MessageView(buffer), view.deaths > 0 || view.furtherKeys != nil else { return self }
             var head = EnvelopeHead()
@@ -63,7 +63,7 @@ extension RestoredMessage {
 
     fileprivate var isAMQP10: Bool { message.withUnsafeBytes { (try? MessageView($0))?.format == .amqp10 } }
 
-    /// The message with the mark that its sender keeps it if the queue is full.
+    /// The message with `isKept` set, so that a full queue that refuses it does not dead-letter it.
     fileprivate var asKept: RestoredMessage {
         var kept = self
         kept.options.isKept = true
@@ -72,8 +72,8 @@ extension RestoredMessage {
 }
 
 extension [RestoredMessage] {
-    /// A backup's messages, which no length limit may refuse. Limits count only ready messages, so the backup of a full
-    /// queue or group exceeds them by those that were unacknowledged or parked.
+    /// Marks a backup's messages so that no length limit refuses them. Limits count only ready messages, so the backup
+    /// of a full queue or message group exceeds them by its unacknowledged and parked messages.
     package func admitted(in topology: Topology) -> [RestoredMessage] {
         guard topology.isEnabled(.orderedRetries) else { return self }
         var messages = self
@@ -99,8 +99,8 @@ extension GatewayLoop {
     /// Appends messages from a backup to a queue.
     ///
     /// - Parameters:
-    ///   - adoptsKeys: whether they take their deduplication keys. None is discarded in either case.
-    ///   - mustFit: whether a `drop-head` queue refuses the ready ones instead of dropping others for them.
+    ///   - adoptsKeys: whether the queue records their deduplication keys. No message is dropped as a duplicate.
+    ///   - mustFit: whether a full `drop-head` queue refuses ready messages instead of dropping older ones.
     package func restore(
         _ messages: [RestoredMessage], into group: GroupID, adoptsKeys: Bool = false, mustFit: Bool = false,
         _ answer: @escaping (RestorationOutcome) -> Void
@@ -112,7 +112,7 @@ extension GatewayLoop {
         guard node.topology.isEnabled(.amqp10) || !messages.contains(where: \.isAMQP10) else {
             return answer(.unknownFormat(MessageFormat.amqp10.rawValue))
         }
-        let messages = messages.map { isCurrent ? $0.asKept : $0.older(knowsDeaths: knowsDeaths) }
+        let messages = messages.map { isCurrent ? $0.asKept : $0.downgraded(knowsDeaths: knowsDeaths) }
         let limit = configuration.maxMessageSize
         guard messages.allSatisfy({ $0.bodyLength <= limit }) else { return answer(.tooLarge(limit: limit)) }
         guard let handle = queues.existing(group) else { return answer(.unknown) }

@@ -1,15 +1,16 @@
 import Primitives
 import Topology
 
-/// Writes to the spools of all queues of an event loop together, so that a message for many of them is stored once.
+/// Batches the spool writes of an event loop into rounds, so that a message for many queues is stored once. A spool is
+/// a copy, in the cluster metadata, of the messages for a node-local queue on an unreachable node.
 final class SpoolRounds {
-    /// One round, of which one command is under way at a time.
+    /// One round of writes. Its appends are proposed one after another.
     private struct Round {
         let gateway: GatewayLoop
         /// The handles keep their writers alive.
         var handles: [QueueHandle] = []
         var backlogs: [SpoolAppend.Backlog] = []
-        /// The distinct pieces.
+        /// The distinct chunks, which `backlogs` refer to by index.
         var table: [Bytes] = []
 
         var writers: [SpoolWriter] { handles.compactMap { $0.ownerWatch?.spool } }
@@ -24,7 +25,7 @@ final class SpoolRounds {
         due.append(handle)
         guard !isWriting else { return }
         isWriting = true
-        // The caller may be in the middle of commands that have to share a batch.
+        // Defer the round, because the caller may be submitting commands that must share a batch.
         handle.gateway.node.schedule(after: .zero) { [self] in begin() }
     }
 
@@ -48,10 +49,10 @@ final class SpoolRounds {
                 continue
             }
             size += needed
-            let indices = pieces.map { piece in
-                if let known = numbers[piece] { return known }
-                numbers[piece] = round.table.count
-                round.table.append(piece)
+            let indices = pieces.map { chunk in
+                if let known = numbers[chunk] { return known }
+                numbers[chunk] = round.table.count
+                round.table.append(chunk)
                 return round.table.count - 1
             }
             round.handles.append(handle)
@@ -63,7 +64,7 @@ final class SpoolRounds {
     private func writeNext(of round: Round) {
         var rest = round
         let spools = round.gateway.node.topology.spools
-        // A spool that has missed a piece takes no later one.
+        // A spool that has missed a chunk accepts no later chunks.
         rest.backlogs.removeAll { spools.length(of: $0.spool) != $0.offset }
         let append = SpoolAppend(taking: &rest.backlogs, of: round.table)
         guard !append.isEmpty else { return end(round) }

@@ -3,13 +3,13 @@ import QueueClient
 import QuorumQueue
 import Topology
 
-/// Copies the unanswered messages for a node-local queue on a silent node into the metadata, so that they can be
-/// confirmed: the queue then gets them even if this node crashes. The queue client still delivers them as usual, after
-/// which the spool is removed.
+/// Writes a spool (hinted handoff): copies the unanswered messages for a node-local queue on an unreachable node into
+/// the metadata. They can then be confirmed, because the queue gets them even if this node crashes. The queue client
+/// still sends them as usual, and the spool is then removed.
 final class SpoolWriter {
-    /// One queue leaves room for others.
+    /// Keeps one queue from using all spool space.
     private static let lengthLimit = Spools.byteLimit / 8 * 5
-    /// No request to the metadata is under way for this long.
+    /// An upper bound on how long a metadata proposal can stay in flight.
     private static let requestLifetime = Interval.seconds(60)
 
     private struct Confirmed {
@@ -20,20 +20,20 @@ final class SpoolWriter {
     private unowned let handle: QueueHandle
     let id: SpoolID
     private var length = 0
-    /// The queue client's first batch that is not in the spool, or on its way there.
+    /// The queue client's first batch that is neither in the spool nor being written to it.
     private var nextBatch: UInt64 = 0
     private var isWriting = false
     /// Set if the metadata has no room. Later messages wait for the queue's own answer.
-    private var isRefused = false
+    private var isFull = false
     private var waiting: [SessionID: (_ through: UInt64) -> Void] = [:]
-    /// What the round under way confirms, and the length that the spool has by then.
+    /// The commands that the current round will confirm, and the spool's length after that round.
     private var round: [(session: SessionID, last: UInt64, confirm: (_ through: UInt64) -> Void)] = []
     private var roundEnd = 0
     /// The sessions whose messages were confirmed from the spool.
     private var confirmed: [SessionID: Confirmed] = [:]
-    /// Whether the queue has stored every confirmed message that it has answered.
+    /// False if the queue has lost or refused a message that was confirmed from the spool.
     private var isDelivered = true
-    /// Whether a request for the first piece has timed out, and could create the spool again after its end.
+    /// Whether the proposal of the first chunk has timed out. It could then recreate the spool after its removal.
     private var mayReappear = false
 
     init(_ handle: QueueHandle) {
@@ -47,14 +47,14 @@ final class SpoolWriter {
     /// Calls `confirm` with the number of a session's last command that is in the spool. Only the latest call for a
     /// session is answered.
     func whenSpooled(_ session: SessionID, _ confirm: @escaping (_ through: UInt64) -> Void) {
-        guard !isRefused else { return }
+        guard !isFull else { return }
         waiting[session] = confirm
         guard !isWriting else { return }
         isWriting = true
         handle.gateway.flushing.spools.enlist(handle)
     }
 
-    /// Returns the pieces of the messages that are not in the spool yet, and the offset at which they belong.
+    /// Returns the chunks of the messages that are not in the spool yet, and their offset in the spool.
     func beginRound() -> (pieces: [Bytes], offset: Int)? {
         round = waiting.sorted { $0.key < $1.key }.compactMap { session, confirm in
             handle.client.lastUnanswered(session).map { (session: session, last: $0, confirm: confirm) }
@@ -79,7 +79,7 @@ final class SpoolWriter {
         let finished = round
         round = []
         guard handle.gateway.node.topology.spools.length(of: id) == roundEnd else {
-            return (isRefused, isWriting, waiting) = (true, false, [:])
+            return (isFull, isWriting, waiting) = (true, false, [:])
         }
         length = roundEnd
         for (session, last, confirm) in finished where handle.isOpen(session) {
@@ -90,11 +90,11 @@ final class SpoolWriter {
         if isWriting { handle.gateway.flushing.spools.enlist(handle) }
     }
 
-    /// Whether the queue has answered for everything that the spool has, or is about to get.
+    /// Whether the queue has answered every batch that is in the spool or being written to it.
     var isAnswered: Bool { handle.client.isGone || nextBatch == 0 || handle.client.isAnswered(batch: nextBatch - 1) }
 
-    /// Returns whether a session must stay open for now. The queue client could not tell a session that its own
-    /// command has closed from one that the queue has closed without its messages.
+    /// Returns whether a session must stay open until the spool ends. Otherwise the queue client could not distinguish
+    /// its own close from the queue ending the session without storing the messages.
     func defersClose(of session: SessionID) -> Bool {
         confirmed[session]?.isClosed = true
         return confirmed[session] != nil
@@ -104,12 +104,12 @@ final class SpoolWriter {
         if confirmed.removeValue(forKey: session) != nil { isDelivered = false }
     }
 
-    /// A policy that was set during the silence can make the queue refuse a confirmed message.
+    /// A policy that was set while the node was unreachable can make the queue refuse a confirmed message.
     func rejected(_ sequence: UInt64, of session: SessionID) {
         if sequence <= confirmed[session]?.through ?? 0 { isDelivered = false }
     }
 
-    /// Ends the spool once the queue has answered for all of it, and returns whether it did.
+    /// Removes the spool if the queue has answered all of its messages, and returns whether it did.
     func finish() -> Bool {
         guard !isWriting, isAnswered else { return false }
         for session in confirmed.filter(\.value.isClosed).keys.sorted() { handle.client.leaveSession(session) }

@@ -4,19 +4,19 @@ import NodeTypes
 package import Primitives
 import Topology
 
-/// The memory and disk alarms as one event loop knows them. An alarm blocks the publishers, on any node, whose messages
-/// may be stored on its node.
+/// One event loop's view of the memory and disk alarms. A node's alarm blocks the publishers, on any node, whose
+/// messages may be stored on that node.
 package final class Alarms {
     /// The interval at which a report is repeated, because one may be lost when a peer link fails.
     private static let reportInterval = Interval.seconds(1)
-    /// How long a memory alarm may last before transactions are ended for it, and the time between two such rounds.
-    private static let reliefDelay = Interval.seconds(10)
-    private static let reliefInterval = Interval.seconds(2)
+    /// How long a memory alarm lasts before transactions are aborted, and the interval between further aborts.
+    private static let abortDelay = Interval.seconds(10)
+    private static let abortInterval = Interval.seconds(2)
 
     /// Set once, by the gateway's initializer. Creating the alarms lazily would cost every publish a check.
     unowned var gateway: GatewayLoop!
     private(set) var active = ClusterAlarms()
-    /// The bytes that were published to alarmed nodes during the present alarm; see `Publisher.AlarmVerdict`.
+    /// The bytes that were published to nodes with an alarm during the current alarm; see `QueueAlarms.Verdict`.
     var toleratedBytes = 0
     /// Keeps slow clients from raising a memory alarm.
     let clientBudget: ClientBudget
@@ -25,7 +25,7 @@ package final class Alarms {
     private var peerResources: [NodeID: NodeResources] = [:]
     private var lastReport = Instant.zero
     /// When blocked transactions are next considered; nil while this node has no memory alarm.
-    private var nextRelief: Instant?
+    private var nextAbort: Instant?
 
     init(_ configuration: BrokerConfiguration, clientMemory: ClientMemory) {
         monitor = ResourceMonitor(configuration.resourceLimits)
@@ -34,7 +34,7 @@ package final class Alarms {
 
     private var node: any BrokerNode { gateway.node }
 
-    /// Why all publishers of this node have to wait; nil without such an alarm.
+    /// The reason of the alarm that blocks all publishers on this node; nil if there is none.
     package var reason: String? { active.reason }
 
     /// Records a measurement of this node, and reports to its peers when due. Call it a few times a second.
@@ -101,7 +101,6 @@ package final class Alarms {
         combineAlarms()
     }
 
-    /// Discards the alarms of an unreachable node.
     func forgetResources(of lost: NodeID) {
         guard let known = peerResources.removeValue(forKey: lost), !known.alarms.isEmpty else { return }
         gateway.logger.warning("cleared the resource alarms of an unreachable node", metadata: ["node": "\(lost)"])
@@ -112,7 +111,7 @@ package final class Alarms {
         var all = peerResources.mapValues(\.alarms)
         all[node.nodeID] = monitor.state.alarms
         node.setAlarmedNodes(alarmedNodes)
-        // An older node sends no ceiling, so this one's stands in for it.
+        // An older node sends no key ceiling, so this node's ceiling is applied for that node's alarm too.
         let alarms = node.topology.isEnabled(.keyCeilings) ? [monitor.state.alarms] : Array(all.values)
         if alarms.contains(where: { $0.contains(.memory) }) { KeyRelief.run(on: gateway) }
         setActive(ClusterAlarms(all, on: node.nodeID, clusterSize: node.topology.nodes.count))
@@ -133,15 +132,15 @@ package final class Alarms {
     }
 
     /// Aborts transactions that may keep this node's memory alarm raised. Their connections are not read, so their
-    /// commits cannot arrive. Each round frees this loop's share of a sixteenth of the memory limit, largest
+    /// commits cannot arrive. Each round frees a sixteenth of the memory limit, divided among the loops, largest
     /// transaction first. Nothing is aborted if the node's transactions hold less than that sixteenth.
     func relieveMemoryAlarm(now: Instant) {
         guard gateway.clientMemory.isShort else {
-            nextRelief = nil
+            nextAbort = nil
             return
         }
-        let due = nextRelief ?? now + Alarms.reliefDelay
-        nextRelief = now < due ? due : now + Alarms.reliefInterval
+        let due = nextAbort ?? now + Alarms.abortDelay
+        nextAbort = now < due ? due : now + Alarms.abortInterval
         guard now >= due else { return }
         func size(_ channel: GatewayChannel) -> Int {
             channel.publisher.held.countedBytes + channel.namedTransactions.countedBytes

@@ -17,7 +17,7 @@ package final class ClientBudget {
     private let memory: ClientMemory
     private let limit: Int
     private let loops: Int
-    /// The connections that have something charged, by ID.
+    /// The connections with a nonzero charge, by ID.
     private var holders: [UInt64: GatewayConnection] = [:]
     /// The newest shared body of each fingerprint. A body removes itself when its last receiver has it.
     private var bodies: [SharedBody.Fingerprint: Unmanaged<SharedBody>] = [:]
@@ -42,7 +42,6 @@ package final class ClientBudget {
         growth += max(0, change)
     }
 
-    /// Replaces a connection's charge.
     func charge(_ connection: GatewayConnection, from old: Int, to new: Int) {
         charge(new - old)
         if (old == 0) != (new == 0) { holders[connection.id] = new == 0 ? nil : connection }
@@ -73,7 +72,7 @@ package final class ClientBudget {
         for connection in holders.values.sorted(by: { $0.id < $1.id }) { connection.output.updateCharge() }
     }
 
-    /// Drops the largest volatile backlogs, if the budget is exhausted and they use over half of this loop's share.
+    /// Drops the largest volatile backlogs, if the budget is exhausted and they use over half of this loop's quota.
     func shedIfExhausted() {
         guard growth > limit / 64, isExhausted, volatileBytes > limit / 2 / loops else { return }
         growth = 0
@@ -89,7 +88,7 @@ package final class ClientBudget {
 
 /// Bytes that several receivers wait for. They are charged once, for as long as this object exists.
 package final class SharedBody {
-    /// Tells most different bodies apart without reading all of them.
+    /// A cheap hash that distinguishes most bodies without reading all of their bytes.
     fileprivate struct Fingerprint: Hashable {
         private static let sampleSize = 256
         private let count: Int

@@ -5,9 +5,9 @@ struct ClusterAlarms: Equatable, Sendable {
     /// In a cluster up to this size every node has a replica of nearly every queue, so an alarm blocks all publishers.
     static let smallCluster = 3
 
-    /// Why all publishers have to wait.
+    /// The reason of the alarm that blocks all publishers; nil if there is none.
     private(set) var reason: String?
-    /// The alarms that block only the publishers to the queues with a replica on their node.
+    /// Per-node alarms, which block only publishing to queues that have a replica on that node.
     private(set) var scoped: [NodeID: ResourceAlarms] = [:]
 
     init() {}

@@ -8,7 +8,7 @@ package struct HeapTrimming: Sendable {
 
     private let limit: UInt64
     /// The lowest resident size in bytes since the last trim.
-    private var floor = UInt64.max
+    private var minResident = UInt64.max
 
     /// - Parameter limit: the resident size in bytes that raises the memory alarm.
     package init(limit: UInt64) { self.limit = limit }
@@ -18,9 +18,9 @@ package struct HeapTrimming: Sendable {
     ///   - load: the process's share of one processor during the last second.
     package mutating func isDue(resident: UInt64, load: Double) -> Bool {
         if resident >= limit - limit / 20 { return true }
-        floor = min(floor, resident)
-        return load < 0.1 && resident >= floor + HeapTrimming.step
+        minResident = min(minResident, resident)
+        return load < 0.1 && resident >= minResident + HeapTrimming.step
     }
 
-    package mutating func trimmed(resident: UInt64) { floor = resident }
+    package mutating func trimmed(resident: UInt64) { minResident = resident }
 }

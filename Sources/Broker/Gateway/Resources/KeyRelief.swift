@@ -2,9 +2,8 @@ import Primitives
 import Topology
 
 /// Limits the deduplication keys that a node remembers during a memory alarm. Consumers cannot free that memory, so it
-/// could keep the alarm on with empty queues.
+/// could keep the alarm raised even with empty queues.
 package enum KeyRelief {
-    /// The memory of one key, in bytes.
     private static let keySize: UInt64 = 100
 
     /// Returns the most keys that each queue may keep, so that all together take a quarter of the memory limit. Only
@@ -12,8 +11,8 @@ package enum KeyRelief {
     package static func ceiling(of counts: [Int], memoryLimit: UInt64) -> Int {
         var free = Int(clamping: memoryLimit / 4 / keySize)
         for (index, count) in counts.sorted().enumerated() {
-            let share = free / (counts.count - index)
-            guard count <= share else { return share }
+            let quota = free / (counts.count - index)
+            guard count <= quota else { return quota }
             free -= count
         }
         return .max

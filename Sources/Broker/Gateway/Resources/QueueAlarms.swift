@@ -1,7 +1,7 @@
 package import Primitives
 import Topology
 
-/// Finds the alarms that concern a queue, and decides whether they stop a message.
+/// Finds the alarms that apply to a queue, and decides whether they block a message.
 package struct QueueAlarms {
     enum Verdict {
         case unaffected
@@ -15,7 +15,7 @@ package struct QueueAlarms {
 
     let gateway: GatewayLoop
 
-    /// Why the publishers to a queue have to wait; nil if no alarm concerns it.
+    /// The reason of the alarm that blocks publishing to a queue; nil if there is none.
     package func reason(for group: GroupID) -> String? { gateway.alarms.reason ?? scoped(of: group).reason }
 
     /// The alarms that block the publishers to a queue because of the nodes that store it.

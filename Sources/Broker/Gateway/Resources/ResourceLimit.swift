@@ -1,8 +1,7 @@
-/// A limit as it is configured: a share of the memory, or bytes.
+/// A configured limit: a fraction of the memory, or a number of bytes.
 package enum ResourceLimit: Hashable, Sendable {
     /// A multiple of the memory available to the process; finite and not negative.
     case relative(Double)
-    /// Bytes.
     case absolute(UInt64)
 
     /// In bytes, at most `UInt64.max`.
@@ -63,24 +62,24 @@ package struct ResourceLimits: Hashable, Sendable {
         self.diskFree = diskFree
     }
 
-    /// The smallest share for clients. A tiny memory limit is a way to block publishers, and should not refuse them.
-    /// Only the simulator lowers it, and not for transactions.
-    package var minShare = usualMinShare
-    private static let usualMinShare = 16 << 20
+    /// The minimum for each quota below. Operators set a tiny memory limit to block publishers, which should not get
+    /// them refused. Only the simulator lowers it, and not for transactions.
+    package var minShare = defaultMinQuota
+    private static let defaultMinQuota = 16 << 20
     /// Room for one transaction of the largest size, with its bookkeeping.
     private static let largestTransaction: UInt64 = 320 << 20
 
     /// The bytes that all open transactions of the node may hold: half of the memory limit, or up to three quarters
     /// where half is too little for one transaction of the largest size.
     package var transactions: Int {
-        let share = min(memory / 4 * 3, max(memory / 2, ResourceLimits.largestTransaction))
-        return max(ResourceLimits.usualMinShare, Int(clamping: share))
+        let quota = min(memory / 4 * 3, max(memory / 2, ResourceLimits.largestTransaction))
+        return max(ResourceLimits.defaultMinQuota, Int(clamping: quota))
     }
 
-    /// The bytes of answers that the node's clients may leave unread: an eighth of the memory limit.
+    /// The bytes of replies that the node's clients may leave unread: an eighth of the memory limit.
     package var unreadReplies: Int { max(minShare, Int(clamping: memory / 8)) }
 
-    /// The bytes that may wait for the node's clients, or for their turn to be executed: a quarter of the memory limit.
+    /// The bytes of buffered client output and unexecuted input on the node: a quarter of the memory limit.
     package var clients: Int { max(minShare, Int(clamping: memory / 4)) }
 
     /// The bytes of messages that the node's shovels and federation links may hold: an eighth of the memory limit.

@@ -3,9 +3,7 @@ package import Primitives
 
 package struct ResourceAlarms: OptionSet, Hashable, Sendable {
     package let rawValue: UInt8
-    /// The process has reached its memory limit.
     package static let memory = ResourceAlarms(rawValue: 1)
-    /// The data directory's file system is low on free space.
     package static let disk = ResourceAlarms(rawValue: 2)
 
     package init(rawValue: UInt8) { self.rawValue = rawValue }
@@ -79,7 +77,7 @@ package struct ResourceMonitor: Sendable {
             } else if free - limit > limit / 10 {
                 isDiskLow = false
             }
-            settleDisk()
+            updateDiskAlarm()
         }
         return before.symmetricDifference(state.alarms)
     }
@@ -88,11 +86,11 @@ package struct ResourceMonitor: Sendable {
     package mutating func observe(logSpace space: LogSpace) -> ResourceAlarms {
         let before = state.alarms
         logSpace = space
-        settleDisk()
+        updateDiskAlarm()
         return before.symmetricDifference(state.alarms)
     }
 
-    private mutating func settleDisk() {
+    private mutating func updateDiskAlarm() {
         if isDiskLow || logSpace != .sufficient { state.alarms.insert(.disk) } else { state.alarms.remove(.disk) }
     }
 }

@@ -1,4 +1,4 @@
-/// Parses memory figures from Linux's `/proc` and control group files.
+/// Parses memory statistics from Linux's `/proc` and control group files.
 package enum SystemMemory {
     /// Bytes that the process can have: the machine's memory, or less where a control group of either version limits
     /// it; nil when neither is known.

@@ -30,7 +30,7 @@ package final class Authorization: Hashable, Sendable {
 
     package let policy: any AccessPolicy
     private let client: LoginClient
-    /// The HTTP API checks permissions on other threads than the broker's.
+    /// Locked, because the HTTP API checks permissions on other threads than the gateway's.
     private let state = Mutex(State())
 
     package init(_ policy: any AccessPolicy, for client: LoginClient) {

@@ -1,6 +1,6 @@
 import Synchronization
 
-/// Counts the memory that only clients or silent nodes can release, across all event loops of a node.
+/// Counts the memory that only clients or unreachable nodes can release, across all event loops of a node.
 final class ClientMemory: Sendable {
     private let transactions = Atomic<Int>(0)
     private let answers = Atomic<Int>(0)
@@ -16,7 +16,7 @@ final class ClientMemory: Sendable {
     /// The bytes that are charged to the `ClientBudget` of any event loop.
     var heldBytes: Int { held.load(ordering: .relaxed) }
 
-    /// The bytes of messages that wait for node-local queues on silent nodes; see `OwnerWatch`.
+    /// The bytes of messages that wait for node-local queues on unreachable nodes; see `OwnerWatch`.
     var keptBytes: Int { kept.load(ordering: .relaxed) }
 
     /// Whether this node's own memory alarm is raised.

@@ -3,20 +3,19 @@ import Synchronization
 /// Counts the client connections of a node across all of its event loops.
 package final class ConnectionCount: Sendable {
     private let count = Atomic<Int>(0)
-    /// The commits that go on without their clients.
+    /// The number of commits that continue after their clients have disconnected.
     private let commits = Atomic<Int>(0)
     /// The open connections and channels, by user and virtual host.
     let usage = UsageCount()
     let memory = ClientMemory()
-    /// Tracks failed logins to throttle password guessing.
     let logins = Mutex(LoginThrottle())
     package let loginAttempts = LoginAttempts()
-    /// The virtual hosts and names of the delayed exchanges that the log has named.
+    /// The delayed exchanges, as virtual host and name, for which a returned-and-kept message has been logged.
     private let keptReturns = Mutex<Set<[String]>>([])
 
     package init() {}
 
-    /// Whether there is neither a connection nor a commit that one has left behind.
+    /// Whether there are no connections and no commits of disconnected clients.
     package var isZero: Bool { count.load(ordering: .relaxed) == 0 && commits.load(ordering: .relaxed) == 0 }
 
     package func isAbove(_ limit: Int) -> Bool { count.load(ordering: .relaxed) > limit }

@@ -4,7 +4,6 @@ package import QuorumQueue
 
 package struct ConnectionSnapshot: Sendable {
     package var client: ClientIdentity
-    /// The address that the client connected to.
     package var host = ""
     package var port = 0
     /// `starting`, `running`, `blocked` by an alarm, or `closing`.
@@ -15,7 +14,6 @@ package struct ConnectionSnapshot: Sendable {
     package var channelMax: UInt16 = 1
     /// In seconds.
     package var heartbeat: UInt16 = 0
-    /// The properties that the client sent about itself.
     package var clientProperties = FieldTable()
     package var isEncrypted = false
     /// How the user logged in, such as `PLAIN`.
@@ -77,15 +75,12 @@ package struct ConsumerSnapshot: Sendable {
     package var tag: String
     package var queue: String
     package var ackRequired = true
-    /// Whether it asked to be the queue's only consumer.
     package var isExclusive = false
     /// The most unacknowledged deliveries; 0 leaves the limit to the queue.
     package var prefetch: UInt32 = 0
-    /// The consumer arguments, as the client sent them.
     package var arguments = FieldTable()
     /// The acknowledgement timeout in milliseconds; nil for no limit.
     package var timeout: UInt64?
-    /// Deliveries that it has not settled.
     package var unacknowledged = 0
     package var pace = ConsumerPace()
     /// The ID by which its queue knows the consumer; nil at a stream.
@@ -105,12 +100,11 @@ package struct ConsumerSnapshot: Sendable {
     }
 }
 
-/// How many clients an event loop serves, for management.
 package struct ClientTotals: Sendable {
     package var connections = 0
     package var channels = 0
     package var consumers = 0
-    /// Channels that have published something.
+    /// The number of channels that have published a message.
     package var publishers = 0
 
     package init() {}

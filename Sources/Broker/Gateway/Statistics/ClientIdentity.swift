@@ -1,7 +1,6 @@
 import AMQP
 import Topology
 
-/// The client that a connection, a channel or a consumer belongs to.
 package struct ClientIdentity: Sendable {
     /// As RabbitMQ names a connection: `127.0.0.1:40000 -> 127.0.0.1:5672`.
     package var connectionName = ""

@@ -4,14 +4,11 @@ package import Topology
 package struct DeliveryTraffic: Hashable, Sendable {
     package var toConsumers: UInt64 = 0
     package var toAutoAckConsumers: UInt64 = 0
-    /// Messages fetched by `basic.get` with manual acknowledgement.
     package var gets: UInt64 = 0
-    /// Messages fetched by `basic.get` with automatic acknowledgement.
     package var autoAckGets: UInt64 = 0
     package var emptyGets: UInt64 = 0
     /// The part of `delivered` that had been delivered before.
     package var redelivered: UInt64 = 0
-    /// Acknowledged by `basic.ack`.
     package var acknowledged: UInt64 = 0
 
     package init() {}
@@ -37,7 +34,6 @@ package struct DeliveryTraffic: Hashable, Sendable {
 
 /// Messages between clients and a broker since its start, counted as RabbitMQ's global counters do.
 package struct MessageTraffic: Hashable, Sendable {
-    /// Published by clients.
     package var received: UInt64 = 0
     /// The part of `received` that was published in confirm mode.
     package var receivedToConfirm: UInt64 = 0
@@ -55,7 +51,7 @@ package struct MessageTraffic: Hashable, Sendable {
     package var unroutableDeadLetters: UInt64 = 0
     /// Deliveries that were dropped because an MQTT client did not keep up.
     package var overflowed: UInt64 = 0
-    /// Stored inline, because a direct reply and a get update it.
+    /// Separate fields instead of a dictionary, because every direct reply and get updates them.
     private var fromQuorum = DeliveryTraffic()
     private var fromClassic = DeliveryTraffic()
     private var fromStream = DeliveryTraffic()

@@ -43,7 +43,6 @@ extension GatewayLoop {
         channels.values.reduce(into: statistics.endedTraffic) { $0[$1.connection.clientProtocol] += $1.traffic }
     }
 
-    /// The messages of all protocols, and the dead letters.
     package var traffic: MessageTraffic { total(trafficByProtocol) }
 
     private func total(_ protocols: ByProtocol<MessageTraffic>) -> MessageTraffic {

@@ -1,11 +1,11 @@
 import Primitives
 
-/// The chunks that the stream readers of one event loop hold, and the choice of those to evict.
+/// The stream chunks that one event loop has in memory, in runs (`ChunkRun`), and their eviction policy.
 struct ChunkCache {
     /// While memory is needed, a run is evicted if its readers have not used it for this long.
     private static let idleTime = Interval.milliseconds(100)
-    /// It is also evicted at this age, so that slow readers take turns with those that wait.
-    private static let turnTime = Interval.seconds(1)
+    /// A run is also evicted at this age, so that slow readers cannot starve waiting ones.
+    private static let maxAge = Interval.seconds(1)
 
     private(set) var bytes = 0
     /// The runs of each stream, ordered by their first offset. They may overlap.
@@ -25,7 +25,7 @@ struct ChunkCache {
         bytes += run.bytes
     }
 
-    /// Keeps a run without readers for those that are close behind, until `evictUnused` needs its memory.
+    /// Keeps a run without readers for cursors that are slightly behind, until `evictUnused` needs its memory.
     mutating func keepUnused(_ run: ChunkRun) { unused.append(run) }
 
     mutating func evict(_ run: ChunkRun) {
@@ -50,7 +50,7 @@ struct ChunkCache {
     /// The runs that may be taken from their readers, least recently used first.
     func evictable(now: Instant) -> [ChunkRun] {
         runs.values.joined()
-            .filter { now - $0.lastUse >= ChunkCache.idleTime || now - $0.arrival >= ChunkCache.turnTime }
+            .filter { now - $0.lastUse >= ChunkCache.idleTime || now - $0.arrival >= ChunkCache.maxAge }
             .sorted { ($0.lastUse, $0.group, $0.offsets.lowerBound) < ($1.lastUse, $1.group, $1.offsets.lowerBound) }
     }
 }

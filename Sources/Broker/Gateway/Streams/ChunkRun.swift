@@ -4,7 +4,7 @@ import StreamLog
 /// The consecutive chunks that one read has returned. All cursors at their offsets share them.
 final class ChunkRun {
     let group: GroupID
-    /// From the offset that was asked for. The chunks start later if retention has removed that record.
+    /// Starts at the requested offset. The chunks start later if retention has removed that record.
     let offsets: Range<UInt64>
     let bytes: Int
     /// Empty once the run has been evicted.

@@ -5,8 +5,8 @@ package import Topology
 
 /// A subscription of the stream protocol. It delivers one chunk for each credit.
 ///
-/// A member of a single active consumer group reads only between two exchanges with its client: it asks where to start
-/// when the group activates it, and lets the next member start only after its client has acknowledged the stop.
+/// When a single active consumer group activates a member, the member first asks its client where to start. The next
+/// member starts only after the previous member's client has acknowledged the stop.
 package final class ChunkSubscription {
     package struct Request {
         package var id: UInt8
@@ -32,7 +32,7 @@ package final class ChunkSubscription {
     private enum State {
         /// Another member of the group is active.
         case waiting
-        /// The client has been told that it is active, or that it is no longer, and has not answered.
+        /// The client was told that it has become active or inactive, and has not answered.
         case asking(isActive: Bool, since: Instant)
         /// The stream's leader is resolving the position. The number identifies the attempt.
         case opening(UInt64)
@@ -57,7 +57,7 @@ package final class ChunkSubscription {
     private var membership: Membership?
     private var credit: Int
     private var consumed: UInt64 = 0
-    /// Whether the subscription is in its channel's list of those that may deliver.
+    /// Whether the subscription is in its channel's `ready` list.
     private var isListed = false
 
     init(_ request: Request, to stream: QueueRecord, on owner: StreamChannel) {
@@ -154,7 +154,7 @@ package final class ChunkSubscription {
         }
     }
 
-    /// Takes the next step towards what the group's latest status requires.
+    /// Advances `state` towards the group's latest status.
     private func followGroup() {
         guard let member = membership, let status = member.status else { return }
         let isChosen = status.active == member.session.member(member.consumer)

@@ -30,7 +30,7 @@ extension Operations {
         withLog(name, .read, answer) { record, ifGone in
             ask(.resolve(position), of: record, answer, ifGone: ifGone) { reply in
                 guard case .position(let start, let status) = reply else {
-                    return answer(.failure(silence(of: record)))
+                    return answer(.failure(noResponse(of: record)))
                 }
                 guard start < status.nextOffset else { return answer(.success((start, status.nextOffset, []))) }
                 let request = StreamRequest.read(from: start, byteLimit: StreamRequest.readLimit)
@@ -162,7 +162,7 @@ extension Operations {
     ) {
         withLog(name, .read, answer) { record, ifGone in
             ask(request, of: record, answer, ifGone: ifGone) { reply in
-                answer(interpret(reply, record).map { .success($0) } ?? .failure(silence(of: record)))
+                answer(interpret(reply, record).map { .success($0) } ?? .failure(noResponse(of: record)))
             }
         }
     }
@@ -171,20 +171,20 @@ extension Operations {
         _ request: StreamRequest, of record: QueueRecord, _ answer: @escaping Answer<Value>,
         ifGone: @escaping () -> Void, _ use: @escaping (StreamReply) -> Void
     ) {
-        afterOwnCommands(to: record) {
+        afterChannelCommands(to: record) {
             guard isAwaited() else { return }
             gateway.streams.ask(request, of: record.group, timeout: gateway.configuration.operationTimeout) { result in
                 guard isAwaited() else { return }
                 switch result {
                 case .success(let reply): use(reply)
                 case .failure(.streamDeleted): ifGone()
-                case .failure(.timedOut): answer(.failure(silence(of: record)))
+                case .failure(.timedOut): answer(.failure(noResponse(of: record)))
                 }
             }
         }
     }
 
-    private func afterOwnCommands(to record: QueueRecord, _ action: @escaping () -> Void) {
+    private func afterChannelCommands(to record: QueueRecord, _ action: @escaping () -> Void) {
         if let session = channel?.streamSessions[record.group] { return session.whenCommitted(action) }
         if let session = channel?.sessions[record.group] { return session.whenCommitted(action) }
         action()
@@ -202,12 +202,12 @@ extension Operations {
             switch $0.end {
             case nil: done()
             case .queueGone?: ifGone()
-            case .lost?: answer(.failure(silence(of: record)))
+            case .lost?: answer(.failure(noResponse(of: record)))
             }
         }
     }
 
-    private func silence(of record: QueueRecord) -> Refusal {
+    private func noResponse(of record: QueueRecord) -> Refusal {
         .unavailable(
             "\(TopologyResource.queue(record.name, vhost: vhost)) has no leader, or the leader did not respond")
     }

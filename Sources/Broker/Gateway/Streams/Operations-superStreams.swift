@@ -139,7 +139,6 @@ extension Operations {
         return found.sorted { ($0.order, $0.stream) < ($1.order, $1.stream) }.map { ($0.stream, $0.key) }
     }
 
-    /// Runs one step after another, and passes the first refusal to `answer`.
     private func forEach<Value>(
         _ indices: Range<Int>, _ answer: @escaping Answer<Value>,
         _ step: @escaping (Int, @escaping Answer<Void>) -> Void, then done: @escaping () -> Void

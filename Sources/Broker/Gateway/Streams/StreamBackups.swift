@@ -8,7 +8,7 @@ package enum StreamBackupFailure: Error, Sendable {
     case streamDeleted
     /// The stream did not answer. The same request can be repeated.
     case unavailable
-    /// The stream has other messages at the part's offsets.
+    /// The stream already has different messages at the offsets of the backup part.
     case conflict
     /// Publishers are blocked for this reason.
     case alarm(String)
@@ -17,12 +17,12 @@ package enum StreamBackupFailure: Error, Sendable {
     case needsUpgrade
 }
 
-/// Saves, restores and copies streams and the histories of queues through one event loop.
+/// Backs up, restores and copies streams and queue histories on one event loop.
 package struct StreamBackups {
     package typealias Answer<Value> = (Result<Value, StreamBackupFailure>) -> Void
 
-    /// How long all running replicas have to lack a record before a backup goes on without it. A replica that has just
-    /// started may lack records only because it has not yet applied the trim that removed them.
+    /// How long all running replicas must lack a record before a backup skips it. A replica that has just started may
+    /// lack records only because it has not yet applied the trim that removed them.
     private static let lossDelay = Interval.seconds(3)
 
     private let gateway: GatewayLoop
@@ -123,7 +123,7 @@ package struct StreamBackups {
         let names: [StreamCommand] =
             part.storedOffsets.map { .storeOffset(name: $0.name, offset: $0.value) }
             + part.sequences.map { .restoreSequence(reference: $0.name, id: $0.value) }
-        // The stream refuses the last command if it has ignored a chunk that it did not have already.
+        // The stream refuses the last command if it has ignored a chunk that was not a duplicate.
         send(
             [.restore(offset: part.offsets.lowerBound)], part.chunks, from: .backup,
             names + [.restore(offset: part.offsets.upperBound)], to: group, answer)

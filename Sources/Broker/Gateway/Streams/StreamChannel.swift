@@ -50,7 +50,6 @@ package final class StreamChannel {
         channel.streams = self
     }
 
-    /// Returns the operations for one request.
     package func operations(while isAwaited: @escaping () -> Bool) -> Operations {
         Operations(on: channel) { [channel] in !channel.hasEnded && isAwaited() }
     }
@@ -77,7 +76,6 @@ package final class StreamChannel {
         }
     }
 
-    /// Returns the channel's writer for a stream, and opens it on first use.
     func writer(for stream: QueueRecord) -> StreamWriter {
         if let known = writers[stream.group] { return known }
         let writer = StreamWriter(stream, on: self)
@@ -171,12 +169,12 @@ package final class StreamChannel {
 
     /// Pauses reading while the event loop has too many unconfirmed bytes and this connection contributes to them.
     func checkMemory() {
-        let isOverdrawn =
+        let isOverBudget =
             channel.gateway.largeBodies.isFull
             && writers.values.reduce(0) { $0 + $1.activeBytes } >= LargeBodies.minSize
-        guard isOverdrawn != holdsReading else { return }
-        holdsReading = isOverdrawn
-        if isOverdrawn { channel.connection.holdReading() } else { channel.connection.releaseReading() }
+        guard isOverBudget != holdsReading else { return }
+        holdsReading = isOverBudget
+        if isOverBudget { channel.connection.holdReading() } else { channel.connection.releaseReading() }
         channel.connection.wake()
     }
 
@@ -273,8 +271,7 @@ package final class StreamChannel {
         channel.connection.markDirty()
     }
 
-    /// Sends the collected entries, and delivers chunks while the socket keeps up. The adapter calls it from its own
-    /// `flush`.
+    /// Sends the collected entries, and delivers chunks while the socket keeps up. Called by the adapter's `flush`.
     package func flush() {
         sendBatches()
         var budget = StreamChannel.deliveryBudget
@@ -296,9 +293,9 @@ package final class StreamChannel {
     package func tick(now: Instant) -> Bool {
         checkMemory()
         var isActive = holdsReading
-        for writer in writers.values.sorted(by: { $0.stream.group < $1.stream.group }) where holdsUp(writer) {
+        for writer in writers.values.sorted(by: { $0.stream.group < $1.stream.group }) where blocksReading(writer) {
             isActive = true
-            setAsideIfUnavailable(writer)
+            detachIfUnavailable(writer)
         }
         for publisher in publishers.values where publisher.releaseIdleMemory() { isActive = true }
         guard let asked = subscriptions.values.compactMap(\.askedAt).min() else { return isActive }
@@ -308,13 +305,13 @@ package final class StreamChannel {
         return true
     }
 
-    /// Whether the connection is not read because of a stream's unanswered commands.
-    private func holdsUp(_ writer: StreamWriter) -> Bool {
+    /// Whether this stream's unanswered commands have paused reading from the connection.
+    private func blocksReading(_ writer: StreamWriter) -> Bool {
         writer.session.holdsReading || holdsReading && writer.activeBytes > 0
     }
 
     /// Removes a leaderless stream's publishers and subscriptions if its backlog blocks the connection's other streams.
-    private func setAsideIfUnavailable(_ writer: StreamWriter) {
+    private func detachIfUnavailable(_ writer: StreamWriter) {
         let stream = writer.stream
         guard
             publishers.values.contains(where: { $0.stream.group != stream.group })

@@ -37,14 +37,14 @@ final class StreamOutages {
     private func lacksMajority(_ stream: QueueRecord) -> Bool {
         let node = gateway.node
         guard let members = node.topology.queue(group: stream.group)?.members else { return false }
-        let absent = members.count { member in
+        let down = members.count { member in
             !node.isUp(member)
                 && gateway.messaging.silentSince[member].map { gateway.now - $0 >= Self.threshold } ?? false
         }
-        guard absent > 0, 2 * absent >= members.count else { return false }
+        guard down > 0, 2 * down >= members.count else { return false }
         probe(stream.group)
         // In a partial partition, the leader may reach members that this node does not.
-        return absent == members.count || probes[stream.group].map { gateway.now - $0 >= Self.suspicionTime } ?? false
+        return down == members.count || probes[stream.group].map { gateway.now - $0 >= Self.suspicionTime } ?? false
     }
 }
 

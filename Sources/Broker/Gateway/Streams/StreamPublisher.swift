@@ -5,7 +5,7 @@ package import Topology
 /// A publisher of the stream protocol. It collects the entries of one tick into batches, each of which becomes one
 /// chunk. An entry allocates nothing while the publishing IDs are consecutive.
 package final class StreamPublisher {
-    /// Consumers count credit in chunks and start at the last chunk, so a chunk of tiny messages is not filled up.
+    /// Limits chunks of tiny messages, because consumers count credit in chunks and start at the last chunk.
     private static let entryLimit = 4_096
 
     package let id: UInt8

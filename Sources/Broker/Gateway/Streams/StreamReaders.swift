@@ -8,14 +8,14 @@ import Topology
 /// waits for its turn if there is none. A read at the end of a stream reserves nothing, because it may stay open for
 /// hours, and its result is no larger than what publishers have just sent.
 final class StreamReaders {
-    /// While reads wait for memory, none asks for more than one block of the files.
-    private static let crowdedReadSize = 256 << 10
-    /// A read that takes longer gives its reservation back, so that a slow replica delays only its own readers.
+    /// While reads are waiting for memory, each read is limited to one block of the stream's files.
+    private static let contendedReadSize = 256 << 10
+    /// A slower read releases its reservation, so that a slow replica delays only its own readers.
     private static let reservationTime = Interval.seconds(1)
     /// The interval for refreshing the end offset of streams that have no read pending at their end.
     private static let statusInterval = Interval.seconds(2)
 
-    /// What the cursors of one stream have in common.
+    /// The state that the cursors of one stream share.
     final class Stream {
         let group: GroupID
         /// The end of the stream and the first offset of its newest chunk, at most about two seconds ago.
@@ -43,7 +43,7 @@ final class StreamReaders {
         let stream: Stream
         let offset: UInt64
         let size: Int
-        /// Empty once the read is over.
+        /// The cursors that wait for this read; empty once it has ended.
         var cursors: [UInt64: StreamCursor] = [:]
         var request: UInt64?
         var reserved = 0
@@ -121,7 +121,7 @@ final class StreamReaders {
         read.cursors[cursor.id] = nil
         guard read.cursors.isEmpty else { return }
         stream.reads[offset] = nil
-        // A read with a reservation keeps it until its answer, which is on its way, has arrived.
+        // A read with a reservation keeps it until the answer in flight has arrived.
         if read.reserved == 0 { cancelRequest(of: read) }
     }
 
@@ -158,10 +158,10 @@ final class StreamReaders {
             if let run = cache.run(of: read.stream.group, holding: read.offset) {
                 waiting.popFirst()
                 cancelRequest(of: read)
-                hand(run, toCursorsOf: read)
+                pass(run, toCursorsOf: read)
                 continue
             }
-            let size = waiting.count > 1 ? min(read.size, StreamReaders.crowdedReadSize) : read.size
+            let size = waiting.count > 1 ? min(read.size, StreamReaders.contendedReadSize) : read.size
             let needed = size + (read.stream.chunkSize ?? budget / 4)
             cache.evictUnused(downTo: budget - reserved - needed)
             let used = cache.bytes + reserved
@@ -221,10 +221,10 @@ final class StreamReaders {
         }
         read.stream.chunkSize = chunks.lazy.map(\.footprint).max()
         cache.insert(run)
-        hand(run, toCursorsOf: read)
+        pass(run, toCursorsOf: read)
     }
 
-    private func hand(_ run: ChunkRun, toCursorsOf read: Read) {
+    private func pass(_ run: ChunkRun, toCursorsOf read: Read) {
         let cursors = read.cursors.values.sorted { $0.id < $1.id }
         read.cursors = [:]
         read.stream.reads[read.offset] = nil
@@ -269,7 +269,7 @@ final class StreamReaders {
         }
     }
 
-    /// Keeps the lag of paused consumers current. A read at the end of a stream does that by itself.
+    /// Refreshes the end offsets, so that paused consumers report a current lag. A pending read at the end does so too.
     private func refreshStatus(now: Instant) {
         nextStatus = now + StreamReaders.statusInterval
         for stream in streamsInOrder where stream.reads[stream.endOffset] == nil {

@@ -76,7 +76,7 @@ final class StreamRequests {
         let node = gateway.node
         let here = gateway.id.node
         let members = node.topology.queue(group: request.group)?.members ?? []
-        // Rotated, so that the nodes without a replica spread over those with one.
+        // Rotate the order, so that nodes without a replica spread their requests over the replicas.
         let start = members.isEmpty ? 0 : Int(here.rawValue) % members.count
         let candidates =
             [hint, members.contains(here) ? here : nil].compactMap { $0 } + members[start...] + members[..<start]

@@ -6,7 +6,7 @@ package import Topology
 
 /// One channel's commands to one stream. They take effect once and in order, across failovers.
 ///
-/// While the stream is too far behind, the channel's connection is not read.
+/// While the stream has too many unanswered commands, the channel's connection is not read.
 package final class StreamSession: QueueSessionDelegate {
     package enum End: Sendable {
         case streamDeleted
@@ -22,7 +22,7 @@ package final class StreamSession: QueueSessionDelegate {
     /// Called when the session ends other than by `close`. Only pending `whenCommitted` callbacks follow.
     package var onEnd: ((End) -> Void)?
 
-    /// Whether the connection is read although the stream is behind. The owner sends no more messages meanwhile.
+    /// Whether the connection is read although the stream is congested. The owner sends no messages meanwhile.
     private(set) var isSetAside = false
 
     let id: SessionID
@@ -30,7 +30,7 @@ package final class StreamSession: QueueSessionDelegate {
     private let channel: GatewayChannel
     private var isOpen = true
     private var waiting = Ring<(sequence: UInt64, done: () -> Void)>()
-    /// The request under way for each watch.
+    /// The pending request of each watch.
     private var watches: [UInt64: UInt64] = [:]
 
     fileprivate init(_ handle: QueueHandle, _ id: SessionID, channel: GatewayChannel) {
@@ -65,7 +65,7 @@ package final class StreamSession: QueueSessionDelegate {
 
     var holdsReading: Bool { channel.publisher.isBlocked(on: handle) }
 
-    /// Lets the connection be read again, until the stream makes progress.
+    /// Resumes reading the connection, until the stream makes progress again.
     func setAside() {
         isSetAside = true
         channel.publisher.unblock(from: handle)
@@ -79,7 +79,6 @@ package final class StreamSession: QueueSessionDelegate {
 
     // MARK: Consumer groups
 
-    /// How a `StreamGroupStatus` names a consumer of this session.
     package func member(_ consumer: UInt64) -> StreamMember {
         StreamMember(session: StreamSessionID(id), consumer: consumer)
     }

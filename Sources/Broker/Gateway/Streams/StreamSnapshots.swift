@@ -6,16 +6,13 @@ package struct StreamConsumerSnapshot: Sendable {
         case waiting
     }
 
-    /// The offset of the next message that it gets.
     package var nextOffset: UInt64
     /// The messages between that offset and the end of the stream.
     package var lag: UInt64
-    /// The messages that were delivered to it.
     package var consumed: UInt64 = 0
     package var activity = Activity.up
     /// The subscription's ID and its credit in chunks; nil unless it uses the stream protocol.
     package var subscription: (id: UInt8, credits: Int)?
-    /// The properties of a stream protocol subscription.
     package var properties: [(name: String, value: String)] = []
 
     package init(nextOffset: UInt64, endOffset: UInt64) {

@@ -71,7 +71,7 @@ final class StreamWriter {
         }
     }
 
-    /// Gives up on the unanswered commands. Their publishers and callbacks would otherwise keep the writer alive.
+    /// Drops the unanswered commands. Their publishers and callbacks would otherwise keep the writer alive.
     func abandon() {
         pending = Ring()
         pendingBytes = 0

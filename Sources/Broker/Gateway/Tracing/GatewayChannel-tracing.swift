@@ -12,9 +12,7 @@ struct TracedMessages {
         var settlement: TraceStep?
     }
 
-    /// Unconfirmed publishes, oldest first.
     fileprivate var publishes: [(tag: UInt64, trace: String)] = []
-    /// Unacknowledged deliveries.
     fileprivate var deliveries: [Delivery] = []
 
     /// The maximum length of each list. When a list is full, its oldest entry is dropped.

@@ -8,7 +8,6 @@ import Topology
 extension GatewayLoop {
     package static let eventExchange = "amq.rabbitmq.event"
 
-    /// This node's name in the cluster metadata.
     var nodeName: String { node.topology.nodes.first { $0.id == node.nodeID }?.name ?? "" }
 
     /// Publishes an event with the current time as its timestamp.

@@ -5,7 +5,6 @@ import Topology
 /// A change of the cluster metadata, in the format of RabbitMQ's event exchange. Only exchange events name an acting
 /// user, which is the one stored in the exchange's record.
 struct MetadataEvent {
-    /// The routing key.
     let name: String
     let headers: FieldTable
 

@@ -8,13 +8,12 @@ package import Topology
 /// publishes, in addition to those with an `x-trace` header. `trace_vhosts` lists the virtual hosts whose messages are
 /// copied to their `amq.rabbitmq.trace` exchange.
 package struct Tracing {
-    /// The recent trace records of this event loop.
     package internal(set) var journal = TraceJournal()
     /// One in `interval` publishes is traced; 0 disables sampling.
     private(set) var interval: UInt64 = 0
-    private var passed: UInt64 = 0
-    private var copiedHosts: Set<Bytes> = []
-    /// Whether messages of any virtual host are copied.
+    private var sinceLastSample: UInt64 = 0
+    private var firehoseHosts: Set<Bytes> = []
+    /// Whether the firehose tracer is on for any virtual host.
     package private(set) var isCopying = false
 
     /// Reloads the tracing parameters from the topology.
@@ -24,17 +23,17 @@ package struct Tracing {
         } else {
             interval = 0
         }
-        copiedHosts = topology.copiedVirtualHosts
-        isCopying = !copiedHosts.isEmpty
+        firehoseHosts = topology.firehoseVirtualHosts
+        isCopying = !firehoseHosts.isEmpty
     }
 
-    func isCopying(_ vhost: String) -> Bool { isCopying && copiedHosts.contains(Bytes(vhost)) }
+    func isCopying(_ vhost: String) -> Bool { isCopying && firehoseHosts.contains(Bytes(vhost)) }
 
     /// Counts a publish, and returns whether it is sampled for tracing.
     mutating func isDue() -> Bool {
-        passed += 1
-        guard passed >= interval else { return false }
-        passed = 0
+        sinceLastSample += 1
+        guard sinceLastSample >= interval else { return false }
+        sinceLastSample = 0
         return true
     }
 }
@@ -47,8 +46,7 @@ extension Topology {
     /// The parameter that names the virtual hosts that are protected from deletion.
     package static let protectedVirtualHostsParameter = "protected_vhosts"
 
-    /// The virtual hosts whose messages are copied to `amq.rabbitmq.trace`.
-    fileprivate var copiedVirtualHosts: Set<Bytes> {
+    fileprivate var firehoseVirtualHosts: Set<Bytes> {
         guard case .list(let names)? = parameter(Topology.copiedVirtualHostsParameter)?.value else { return [] }
         return Set(names.compactMap { if case .string(let name) = $0 { Bytes(name) } else { nil } })
     }
