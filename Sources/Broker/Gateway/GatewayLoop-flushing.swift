@@ -60,6 +60,7 @@ extension GatewayLoop {
         // Small output goes first, so that publishers can act on their confirms while the deliveries are written.
         if connections.count > 1 { _ = connections.partition { $0.output.bytes.count >= Flushing.bulkSize } }
         for connection in connections {
+            invariant(connection.isDirty, "a connection is listed once for a flush")
             connection.isDirty = false
             connection.flush()
         }
@@ -71,6 +72,7 @@ extension GatewayLoop {
         swap(&messages, &flushing.spareMessages)
         let hasLease = handles.isEmpty || lease.admitsCommands()
         for handle in handles {
+            invariant(handle.isDirty, "a queue is listed once for a flush")
             handle.isDirty = false
             if hasLease || handle.isTransient { flush(handle, &messages) } else { flushing.holdUp(handle) }
             handle.noteUnanswered()

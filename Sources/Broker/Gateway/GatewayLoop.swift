@@ -228,6 +228,7 @@ package final class GatewayLoop {
     }
 
     func unregister(_ channel: GatewayChannel) {
+        invariant(channel.hasEnded, "a channel is registered until it has ended")
         guard channels.removeValue(forKey: channel.serial) != nil else { return }
         channel.connection.channels[channel.serial] = nil
         statistics.churn.channelsClosed += 1

@@ -26,6 +26,7 @@ extension GatewayConnection {
     ///
     /// - Returns: when the next tick is needed, or nil if none is needed before the next input or output.
     func tick(now: Instant) -> Instant? {
+        invariant(phase != .disconnected, "a disconnected connection is not in the schedule")
         guard !output.isFinished else { return nil }
         if phase == .handshake && now - connectedAt > deadlines.handshake {
             gateway.logger.warning("handshake timeout", metadata: ["connection": "\(endpoints.name)"])

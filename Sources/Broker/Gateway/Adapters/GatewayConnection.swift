@@ -247,6 +247,7 @@ package final class GatewayConnection {
 
     /// Resumes reading, because the alarm has ended or the connection will publish nothing more.
     package func alarmCleared() {
+        invariant(alarmState != .unread || readingHolds > 0, "an alarm that stops reading has a hold of its own")
         heldInput.review()
         guard isAlarmed else { return }
         let wasUnread = alarmState == .unread
@@ -264,6 +265,7 @@ package final class GatewayConnection {
     }
 
     func peerLinkDrained() {
+        invariant(waitsForPeerLink, "each pause for a peer link is released once")
         waitsForPeerLink = false
         releaseReading()
     }

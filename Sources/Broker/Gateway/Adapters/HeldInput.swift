@@ -23,6 +23,7 @@ package final class HeldInput {
     package func add(_ count: Int) {
         guard count != 0 else { return }
         bytes += count
+        invariant(bytes >= 0, "an adapter releases only input that it has counted")
         connection.output.noteGrowth(count)
         let gateway = connection.gateway
         let isShort = isWaiting && (gateway.clientMemory.isShort || gateway.clientBudget.isTight)

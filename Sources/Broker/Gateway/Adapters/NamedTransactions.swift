@@ -57,6 +57,7 @@ package final class NamedTransactions {
 
     /// Opens a transaction whose name is not in use.
     package func begin(_ name: Bytes) throws(Refusal) {
+        invariant(open[name] == nil, "the adapter has checked that the name is not in use")
         guard open.count < NamedTransactions.openLimit else {
             throw .notAllowed("a connection can have at most \(NamedTransactions.openLimit) open transactions")
         }
@@ -199,6 +200,7 @@ package final class NamedTransactions {
 
     func end() {
         for name in Array(open.keys) { abort(name) }
+        invariant(countedBytes == 0, "the channel's transactions have released all of their memory")
     }
 }
 

@@ -40,6 +40,7 @@ package final class Transaction {
     }
 
     package func rollBack() {
+        invariant(completion == nil, "a commit that waits for its queues is not rolled back")
         forgetSettlements()
         hasLostQueue = false
         channel.subscriptions.restoreHeld()
@@ -61,6 +62,7 @@ package final class Transaction {
     ///
     /// - Parameter answer: called at most once. If the adapter ends one channel earlier, it must end the others too.
     static func commit(_ parts: [Transaction], _ answer: @escaping (Refusal?) -> Void) {
+        invariant(parts.allSatisfy { $0.channel.commit == nil }, "a channel is in one commit at a time")
         let pending = PendingCommit(of: parts.map(\.channel), on: parts[0].channel.gateway)
         let done = { (refusal: Refusal?) in
             pending.end()
@@ -137,6 +139,7 @@ package final class Transaction {
     ///
     /// - Parameter sessions: nil if the settlements must not share a log entry with the messages.
     private func store(settlingIn sessions: [QueueSession]?, _ done: @escaping (_ isStored: Bool) -> Void) {
+        invariant(completion == nil && !isPartial, "the previous commit has completed")
         hasLostQueue = false
         channel.publisher.commit(settlements: sessions ?? []) { [self] in
             if sessions != nil { settle() }
@@ -147,6 +150,9 @@ package final class Transaction {
     }
 
     private func settle() {
+        invariant(
+            channel.hasEnded || heldCount == channel.subscriptions.unacked.heldTags.count,
+            "every held delivery has a settlement in this transaction")
         channel.subscriptions.dropHeld()
         channel.noteSettlements()
         for held in annotations { channel.subscriptions.annotate(held.run, held.annotations) }

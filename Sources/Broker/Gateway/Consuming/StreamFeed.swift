@@ -96,6 +96,7 @@ final class StreamFeed {
     }
 
     private func runTurn() {
+        invariant(lengths.isEmpty, "every collected run was delivered in its own turn")
         isTurnPending = false
         budget = StreamFeed.turnBudget
         while let subscription, subscription.state == .active, budget > 0 {

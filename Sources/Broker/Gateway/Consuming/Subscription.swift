@@ -191,6 +191,7 @@ package final class Subscription: QueueConsumer {
     // MARK: Settling
 
     func apply(_ settlement: Settlement, to numbers: ClosedRange<UInt64>) {
+        invariant(numbers.count <= outstanding, "a delivery is settled once, at the subscription that received it")
         outstanding -= numbers.count
         switch settlement {
         case .settle:

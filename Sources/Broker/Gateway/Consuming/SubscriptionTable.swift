@@ -154,6 +154,7 @@ package final class SubscriptionTable {
         if state == .attaching { gateway.declarer.reportIgnoredSettings(of: queue) }
         let subscription = Subscription(
             channel, slot: slot, queue: queue, options, timeout: timeout == 0 ? nil : timeout, state: state)
+        invariant(slots[Int(slot)] == nil, "a slot is reused only after it was freed")
         slots[Int(slot)] = subscription
         return subscription
     }
@@ -172,6 +173,7 @@ package final class SubscriptionTable {
     /// Frees the slot of an ended subscription that has no unsettled deliveries.
     func free(_ subscription: Subscription) {
         guard self[slot: subscription.slot] === subscription else { return }
+        invariant(subscription.outstanding == 0, "no unsettled delivery refers to a freed slot")
         slots[Int(subscription.slot)] = nil
         subscription.count(into: &channel.earlierTraffic)
         freeSlots.append(subscription.slot)
@@ -190,6 +192,7 @@ package final class SubscriptionTable {
 
     /// Settles the delivery `tag`. With `multiple`, it settles all of the channel's deliveries up to it, or all for 0.
     package func settle(tag: UInt64, multiple: Bool, _ settlement: Settlement) throws(Refusal) {
+        invariant(runs.isEmpty, "the runs of an earlier settlement have been applied")
         // The runs are collected first, because applying one may change the ring.
         let isKnown = unacked.take(tag: tag, multiple: multiple, isHeld: channel.transaction != nil) { slot, numbers in
             runs.append(AcknowledgedRun(slot: slot, numbers: numbers))
@@ -311,6 +314,7 @@ package final class SubscriptionTable {
     }
 
     func stop(_ subscription: Subscription) {
+        invariant(subscription.state != .getting, "a get has no consumer to detach")
         remove(subscription)
         channel.announce("consumer.deleted", subscription.snapshot)
         subscription.settleWritten()
@@ -428,6 +432,7 @@ package final class SubscriptionTable {
 
     /// Drops all subscriptions, and with them the reference cycles through the channel.
     func end() {
+        invariant(unacked.heldTags.isEmpty, "an uncommitted transaction's deliveries have been requeued")
         for subscription in consumers { channel.announce("consumer.deleted", subscription.snapshot) }
         for case let subscription? in slots {
             remove(subscription)

@@ -127,6 +127,7 @@ package struct UnackedRing: Sendable {
     /// Makes everything that was taken with `isHeld` outstanding again.
     package mutating func restoreHeld() {
         for tag in heldTags {
+            invariant(isHeld(tag), "a rollback restores each delivery once")
             self[held: tag] &= ~UnackedRing.held
             if self[held: tag] != UnackedRing.expired { count += 1 }
             acknowledgedThrough = min(acknowledgedThrough, tag - 1)
@@ -249,6 +250,7 @@ extension UnackedRing {
             run.add(item, emit)
         }
         run.finish(emit)
+        invariant(count >= 0 && count <= storedCount, "every unacknowledged delivery is stored")
         dropGaps()
     }
 

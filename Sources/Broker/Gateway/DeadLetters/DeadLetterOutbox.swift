@@ -104,6 +104,7 @@ final class DeadLetterOutbox {
     }
 
     private func send() {
+        invariant(!isHalted || waiting.isEmpty, "no dead letter is queued that could overtake a refused one")
         while inFlight.count < window, let item = waiting.first {
             guard gateway.node.topology.queue(group: group) != nil else { return halt() }
             let target = publisher.targets.target(group, gateway)
@@ -151,6 +152,8 @@ final class DeadLetterOutbox {
 
     private func answered(_ item: Item, size: Int, isStored: Bool) {
         precondition(!inFlight.isEmpty, "each letter in flight is answered once")
+        invariant(inFlight.first?.letter.number == item.letter.number, "dead letters are answered in the order sent")
+        invariant(fetchedBytes >= item.weight, "a fetched dead letter is counted until it is answered")
         inFlight.popFirst()
         fetchedBytes -= item.weight
         lastUse = gateway.now

@@ -312,6 +312,9 @@ final class DeadLetterPublisher {
         let source = letter.source
         guard var known = letter.unsettled else { return }
         precondition(known.open > 0, "a letter gets one answer from each of its queues")
+        invariant(
+            queue.map { known.pending.contains($0) } ?? true, "only a target that was sent the dead letter answers")
+        invariant(known.open >= known.pending.count, "a dead letter is not settled while a target has yet to answer")
         known.open -= 1
         known.pending.removeAll { $0 == queue }
         source.letters[letter.number] = known

@@ -169,6 +169,7 @@ final class DeadLetterSource {
 
     /// Routes blocked dead letters again. Those that are not in memory are first fetched from the queue.
     func beginFetch(of numbers: [UInt64], for target: GroupID?) {
+        invariant(self.fetch == nil && !numbers.isEmpty, "a source has one fetch at a time, which is not empty")
         var fetch = BacklogFetch(target: target, startedAt: handle.gateway.now, numbers: Set(numbers))
         var absent = RangeSet<UInt64>()
         for number in numbers where letters[number] == nil { absent.insert(number) }

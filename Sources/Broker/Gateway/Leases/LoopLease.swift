@@ -105,6 +105,7 @@ package final class LoopLease {
 
     /// Calls `action` once the loop has a lease, unless the channel ends first.
     func whenHeld(for channel: GatewayChannel, _ action: @escaping () -> Void) {
+        invariant(commits[channel.serial] == nil, "a waiting commit's callback is not overwritten")
         if isHeld { action() } else { commits[channel.serial] = action }
     }
 

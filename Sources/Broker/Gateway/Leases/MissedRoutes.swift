@@ -50,6 +50,9 @@ struct MissedRoutes {
         var refusals: [UInt64: (channel: GatewayChannel, count: Int)] = [:]
         for run in runs {
             guard let channel = run.channel, !channel.hasEnded else { continue }
+            invariant(
+                !channel.publisher.ledger.isAnswered(run.tags.lowerBound),
+                "a message that was routed without a lease is not confirmed before its route is checked")
             if run.route?.hasMissedTarget(on: gateway) ?? gateway.lease.mayHaveMissedRoute(from: run.origin) {
                 refusals[channel.serial, default: (channel, 0)].count += run.tags.count
                 channel.publisher.refuse(run.tags, .staleRoute)

@@ -49,6 +49,9 @@ package struct ConfirmLedger: Sendable {
 
     /// Makes an incomplete publish wait for one more answer.
     mutating func addTarget(to tag: UInt64) {
+        invariant(
+            tag + 1 == next && (pending.last ?? 0) & ConfirmLedger.countMask > 0,
+            "only the newest publish gains a target, and only while it is incomplete")
         if tag >= base && tag < next { pending[Int(tag - base)] += 1 } else { olderUnanswered[tag]? += 1 }
     }
 
@@ -56,6 +59,7 @@ package struct ConfirmLedger: Sendable {
     ///
     /// - Parameter isStored: false when the queue was deleted instead. A publish that no queue stored is unroutable.
     package mutating func applied(_ tags: ClosedRange<UInt64>, isStored: Bool = true) {
+        invariant(tags.lowerBound > 0 && tags.upperBound < next, "a queue answers only publishes that were numbered")
         let flag = isStored ? ConfirmLedger.stored : 0
         if tags.lowerBound < base { applied(toOlder: tags.lowerBound...min(tags.upperBound, base - 1), flag) }
         var run: ClosedRange<UInt64>?
@@ -86,6 +90,7 @@ package struct ConfirmLedger: Sendable {
 
     /// Marks the publish `tag` as refused. It is answered once all its queues have answered, with the first reason.
     package mutating func refuse(_ tag: UInt64, _ reason: PublishOutcome.Reason) {
+        invariant(tag < next && !isAnswered(tag), "a publish is refused before it is answered")
         let isPending = tag >= base && tag < next
         guard let state = isPending ? pending[Int(tag - base)] : olderUnanswered[tag],
             state & ConfirmLedger.reasonMask == 0
@@ -113,6 +118,7 @@ package struct ConfirmLedger: Sendable {
 
     /// Emits the answers for all completed publishes.
     package mutating func drain(_ emit: (ConfirmAnswer) -> Void) {
+        invariant(answeredCount >= 0 && answeredCount <= pending.count, "the answered publishes are among the pending")
         for tag in completedOlder {
             if let state = olderUnanswered.removeValue(forKey: tag) { answerSingly(tag, state, emit) }
         }
@@ -135,6 +141,8 @@ package struct ConfirmLedger: Sendable {
     }
 
     private mutating func answerSingly(_ tag: UInt64, _ state: UInt32, _ emit: (ConfirmAnswer) -> Void) {
+        invariant(
+            state & ConfirmLedger.countMask == 0, "a publish is answered only after all of its targets have answered")
         let outcome = ConfirmLedger.outcome(state)
         if outcome.isAck { confirmedCount += 1 }
         emit(ConfirmAnswer(tags: tag...tag, outcome: outcome))
@@ -192,6 +200,7 @@ package struct PublishRuns: Sendable {
 
     /// Sequence numbers must be appended in increasing order.
     package mutating func append(sequence: UInt64, tag: UInt64) {
+        invariant(runs.last.map { sequence >= $0.sequence + $0.count } ?? true, "sequence numbers increase")
         if let last = runs.last, last.sequence + last.count == sequence, last.tag + last.count == tag {
             runs[runs.count - 1].count += 1
         } else {

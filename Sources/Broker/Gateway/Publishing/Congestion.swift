@@ -1,3 +1,5 @@
+import Primitives
+
 /// The queues that apply back-pressure to one publisher because they have too many unanswered commands.
 ///
 /// Congestion usually ends within milliseconds, so the gateway just stops reading the connection. A queue that stays
@@ -20,6 +22,7 @@ extension Publisher {
     ///
     /// - Parameter size: the size of the waiting message, which counts towards the connection's `HeldInput`.
     package func whenResumed(holding size: Int = 0, _ done: @escaping () -> Void) {
+        invariant(!pace.isSuspended, "a channel is suspended for one message at a time")
         pace.isSuspended = true
         let isReady = { [self, channel] in
             !congestion.hasStalledQueue && !(channel.streams != nil && connection.isInMinority)

@@ -124,6 +124,7 @@ extension Publisher {
     }
 
     fileprivate func noteReserved() {
+        invariant(reservation.wanted > 0, "memory is reserved only for a publisher that has asked for it")
         connection.reservedBytes += reservation.wanted
         reservation.reserved += reservation.wanted
         reservation.wanted = 0
@@ -135,6 +136,7 @@ extension Publisher {
         guard old.reserved + old.wanted > 0 else { return }
         reservation = BodyReservation()
         if old.wanted > 0 { connection.releaseReading() }
+        invariant(connection.reservedBytes >= old.reserved, "a connection's reservation includes those of its channels")
         connection.reservedBytes -= old.reserved
         gateway.largeBodies.release(old.reserved, of: self)
         gateway.admitBodies()

@@ -16,6 +16,7 @@ extension Publisher {
 
     /// Calls `retry` when the node reaches a majority again, or `refused` after refusing the current message.
     func awaitMajority(holding body: Bytes, retry: @escaping () -> Void, refused: @escaping () -> Void) {
+        invariant(mode == .confirming && !pace.isSuspended, "one publish in confirm mode waits at a time")
         pace.isSuspended = true
         connection.heldInput.wait(holding: body.count) { [self, channel] in
             channel.hasEnded || !connection.isInMinority || isLeaving

@@ -62,6 +62,8 @@ extension Publisher {
     /// - Parameter done: called when everything has been sent, unless the channel has ended.
     func commit(settlements: [QueueSession], settle: @escaping () -> Void, done: @escaping () -> Void) {
         precondition(pace.distribution == nil, "one commit at a time")
+        invariant(mode == .transactional, "only a channel in transaction mode commits")
+        invariant(unconfirmed == 0, "every confirm during a commit belongs to that commit")
         for session in settlements { held.addSettlement(at: session) }
         let shares = held.shares
         func commit(isSingleEntry: Bool) {

@@ -84,6 +84,7 @@ package final class Publisher {
     }
 
     func end() {
+        invariant(channel.hasEnded, "deferred callbacks see that the channel has ended before its state is reset")
         publish = PublishState()
         head = EnvelopeHead()
         releaseHeld()
@@ -135,6 +136,7 @@ package final class Publisher {
         format: MessageFormat = .amqp091
     ) throws(Refusal) {
         invariant(pace.distribution == nil, "the previous message has reached all its queues")
+        invariant(pace.continuation == nil, "no message begins while the channel waits in whenReady")
         invariant(exchange.count <= 255 && routingKey.count <= 255, "the adapter has checked the names' lengths")
         lastStep = .begin
         if gateway.needsTextCheck { try TextCheck.check(routingKey: routingKey) }
@@ -241,6 +243,7 @@ package final class Publisher {
 
     @inline(__always)
     func route(_ body: UnsafeRawBufferPointer, age: MetadataAge?) throws(Refusal) -> Bool {
+        invariant(lastStep == .finish, "a message is routed again only before the next one begins")
         if let alarm = gateway.alarms.reason { connection.blockForAlarm(alarm, size: head.count + body.count) }
         // A body that is being distributed keeps its memory reservation until the last queue has it.
         defer { if publish.bodySize >= LargeBodies.minSize && pace.distribution == nil { releaseMemory() } }
@@ -269,6 +272,9 @@ package final class Publisher {
     @inline(__always)
     func dispatch(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) throws(Refusal) {
         invariant(publish.wait == nil, "a message that waits is not stored")
+        invariant(
+            channel.hasEnded || (mode == .transactional) == (channel.transaction != nil),
+            "the publisher is in transaction mode exactly while the channel has a transaction")
         publish.routeGeneration = gateway.freshness.routeGeneration
         gateway.statistics.exchanges.count(copies: targets.count, at: publish.tally)
         if targets.isEmpty { countUnroutable() }
@@ -285,6 +291,7 @@ package final class Publisher {
 
     @inline(__always)
     func store(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) {
+        invariant(mode != .transactional, "a transaction's messages are held until its commit")
         let tag = nextTag(targets: targets.count)
         if targets.isEmpty || publish.delayedCopy?.isAlsoReturned == true { returnOrDrop(body) }
         for index in targets.indices {

@@ -79,6 +79,7 @@ final class OwnerWatch {
 
     /// Calls `confirm` with the sequence number of the session's last command that the spool has stored.
     func whenSpooled(_ session: SessionID, _ confirm: @escaping (_ through: UInt64) -> Void) {
+        invariant(isSilent, "messages are spooled only while the queue's node is unreachable")
         if spool == nil { spool = SpoolWriter(handle) }
         spool?.whenSpooled(session, confirm)
     }

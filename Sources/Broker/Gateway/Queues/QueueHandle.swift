@@ -73,6 +73,9 @@ final class QueueHandle {
 
     /// Opens a session for the delegate that `make` returns.
     func open<Delegate: QueueSessionDelegate>(_ make: (SessionID) -> Delegate) -> Delegate {
+        invariant(
+            client.isGone || gateway.queues.byGroup[group] === self,
+            "no session is opened on a dropped handle, which would get no events")
         let session = client.openSession(number: gateway.nextNumber())
         // The leader's metadata may lack the stream's record, in which case it would treat the stream as a queue.
         if let initialOffset { client.perform(session, .create(initialOffset: initialOffset)) }
@@ -145,6 +148,7 @@ final class QueueHandle {
 
     /// Marks the queue as stalled after `stallTime` of congestion, so that the waiters' connections are read again.
     func checkWaiters(now: Instant) {
+        invariant(!isStalled || !waiters.isEmpty, "a stall ends with its last waiting publisher")
         guard !waiters.isEmpty, !isStalled else { return }
         guard let since = congestedSince else {
             congestedSince = now
@@ -246,6 +250,7 @@ final class QueueHandle {
     }
 
     private func gone() {
+        invariant(client.isGone, "commands from the callbacks below fail at once instead of waiting")
         let ended = delegates.sorted { $0.key < $1.key }
         delegates.removeAll()
         for (_, delegate) in ended { delegate.ended(.queueGone) }

@@ -78,6 +78,7 @@ final class QueueSession: QueueSessionDelegate {
     }
 
     func close() {
+        invariant(channel.hasEnded, "callbacks are dropped only when their channel has ended")
         // Messages that a get took but the client never saw are requeued without counting as delivered.
         if hasIssuedGet { handle.client.return(id, consumer: 0, 1...CommandLimits.number, .unused) }
         consumers.removeAll()
@@ -95,6 +96,7 @@ final class QueueSession: QueueSessionDelegate {
     /// Sends the publisher's current message to the queue. `tag` is its publish number, or 0 if it needs no confirm.
     @inline(__always)
     func publish(_ publisher: Publisher, _ body: UnsafeRawBufferPointer, tag: UInt64) {
+        invariant((tag == 0) == (publisher.mode == .unconfirmed), "a publish has a number exactly if it is confirmed")
         if let watch = handle.ownerWatch, watch.isSilent { return publishToSilentNode(body, tag: tag, watch) }
         send(publisher, body, tag: tag)
         if handle.client.isBlocked { publisher.block(on: handle, size: body.count) }
@@ -181,6 +183,7 @@ final class QueueSession: QueueSessionDelegate {
 
     /// Cancels a consumer. Deliveries may arrive until the queue applies the command. A second call does nothing.
     func detach(_ consumer: UInt32, _ done: @escaping () -> Void) {
+        invariant(consumer > 0 && consumer < nextConsumer, "only a consumer that was attached is detached")
         let isInTurn = channel.access.topology.isEnabled(.orderedQueueCommands)
         let sequence = handle.client.detach(id, consumer: consumer, isInTurn: isInTurn)
         guard sequence != 0 else { return }
@@ -258,6 +261,7 @@ final class QueueSession: QueueSessionDelegate {
             !autoAck && channel.connection.isOperatorRequest && channel.access.topology.isEnabled(.workQueues)
         let sequence = isExempt ? handle.client.takeMessage(id) : handle.client.get(id, autoAck: autoAck)
         wait(for: sequence) { [self] result in
+            invariant(pendingGet == nil, "a session has one get at a time")
             switch result {
             case .outcome(.got(_, let remaining)): pendingGet = (remaining, answer)
             case .outcome(.getEmpty): answer(.empty)
@@ -308,6 +312,7 @@ final class QueueSession: QueueSessionDelegate {
     // MARK: Events
 
     func applied(through: UInt64) {
+        invariant(publishes.isEmpty || !marks.isEmpty, "every unconfirmed publish has a routing mark")
         if publisher.mode != .transactional {
             publishes.applied(through: through) { tags in publisher.confirm(tags) }
         } else {
@@ -394,6 +399,10 @@ final class QueueSession: QueueSessionDelegate {
     }
 
     func ended(_ end: SessionEnd) {
+        invariant(!handle.isOpen(id), "a session gets no events after its end")
+        invariant(
+            channel.hasEnded || channel.sessions[handle.group] === self,
+            "an ending session does not remove its successor from the channel")
         switch end {
         case .lost(let loss): lost(loss)
         case .queueGone: queueGone()

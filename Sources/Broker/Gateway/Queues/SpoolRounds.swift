@@ -30,6 +30,7 @@ final class SpoolRounds {
     }
 
     private func begin() {
+        invariant(isWriting, "a round in progress keeps another from being scheduled")
         guard let gateway = due.first?.gateway else {
             isWriting = false
             return

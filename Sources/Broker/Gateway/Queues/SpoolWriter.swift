@@ -56,6 +56,7 @@ final class SpoolWriter {
 
     /// Returns the chunks of the messages that are not in the spool yet, and their offset in the spool.
     func beginRound() -> (pieces: [Bytes], offset: Int)? {
+        invariant(isWriting && round.isEmpty, "a writer is in one round at a time")
         round = waiting.sorted { $0.key < $1.key }.compactMap { session, confirm in
             handle.client.lastUnanswered(session).map { (session: session, last: $0, confirm: confirm) }
         }
@@ -76,6 +77,7 @@ final class SpoolWriter {
 
     /// Confirms the round's messages if the spool has all of them, and otherwise stops spooling.
     func endRound() {
+        invariant(isWriting && !round.isEmpty, "a round ends once, after it has begun")
         let finished = round
         round = []
         guard handle.gateway.node.topology.spools.length(of: id) == roundEnd else {
@@ -112,6 +114,7 @@ final class SpoolWriter {
     /// Removes the spool if the queue has answered all of its messages, and returns whether it did.
     func finish() -> Bool {
         guard !isWriting, isAnswered else { return false }
+        invariant(waiting.isEmpty && round.isEmpty, "no confirm waits for a spool that ends")
         for session in confirmed.filter(\.value.isClosed).keys.sorted() { handle.client.leaveSession(session) }
         handle.markDirty()
         guard nextBatch != 0 else { return true }
