@@ -40,7 +40,7 @@ package struct BrokerConfiguration: Sendable {
     package var queueDefaults = QueueDefaults()
     /// How long a consume, get or purge waits for the queue's leader before its channel is closed with 541.
     package var operationTimeout = Interval.seconds(60)
-    /// The bytes of a connection's frames that may wait behind pending operations. Beyond that, it is not read.
+    /// The most bytes of a connection's frames that may wait for pending operations before reading is paused.
     package var deferredLimit = 1 << 20
     /// While a socket has more unsent bytes than this, its auto-acknowledged deliveries are not settled.
     package var outputHighWater = 1 << 20

@@ -91,7 +91,6 @@ package enum DirectReplyMessage: Sendable {
 
 /// Delivers direct replies to their requesters, which may be on another event loop or node.
 package final class DirectReplies {
-    /// Asks another event loop whether a requester exists.
     private struct Query {
         var node: NodeID
         var answer: (Bool) -> Void
@@ -114,7 +113,7 @@ package final class DirectReplies {
         }
     }
 
-    /// Asks whether the channel behind a name still consumes replies.
+    /// Asks whether the channel with this reply address still consumes replies.
     package func findRequester(_ name: String, _ answer: @escaping (Bool) -> Void) {
         guard let address = ReplyAddress(name: name), isMember(address.node), node.isUp(address.node) else {
             return answer(false)

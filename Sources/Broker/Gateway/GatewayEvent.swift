@@ -20,7 +20,7 @@ package enum GatewayEvent: Sendable {
     case metadataAnswer(requestID: UInt64, isConfirmed: Bool)
     /// Another node waits for `MetadataQueries.answer`, which says that all event loops have applied the topology.
     case metadataSyncRequest(MetadataSyncRequest)
-    /// From the gateway of an event loop, here or on another node.
+    /// A payload from the gateway of another event loop, on this node or another.
     case gatewayMessage(Bytes, from: NodeID, loop: UInt16)
     /// A queue led by this node has dead letters and no dead-letter publisher.
     case deadLettersWait(GroupID)
@@ -31,7 +31,6 @@ package enum GatewayEvent: Sendable {
     /// The peer link to a node was lost, with its data in flight. This event precedes all messages of the next peer
     /// link. Messages that the lost link delivered in the same tick follow this event.
     case peerLinkReset(NodeID)
-    /// The peer link to a node is no longer congested.
     case peerLinkDrained(NodeID)
     /// The node log has run out of disk space, or has recovered.
     case logSpaceChanged(LogSpace)

@@ -20,7 +20,6 @@ package final class GatewayLoop {
     package private(set) var now: Instant
     private var lastSweep = Instant.zero
     private var identifiers: IdentifierSource
-    /// Tracks how far the local metadata replica is confirmed to be up to date.
     var freshness = MetadataFreshness()
     package var topologyGeneration: UInt64 { freshness.topologyGeneration }
     /// Whether all nodes are known to accept keys and properties that are not text; see `TextCheck`.
@@ -32,7 +31,6 @@ package final class GatewayLoop {
     var clientMemory: ClientMemory { connectionCount.memory }
     /// Whether this node's own memory alarm is raised.
     package var isShortOfMemory: Bool { clientMemory.isShort }
-    /// The memory budget for large message bodies.
     var largeBodies: LargeBodies
 
     /// Shared by all event loops of the node.

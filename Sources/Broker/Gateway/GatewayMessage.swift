@@ -21,7 +21,6 @@ package enum GatewayMessage: Sendable {
 
 extension GatewayMessage {
     package static let version = GatewayPayload.messages.rawValue
-    /// The maximum size in bytes of one stored message.
     static let messageLimit = 1 << 30
 
     package func encode(into writer: inout ByteWriter) {

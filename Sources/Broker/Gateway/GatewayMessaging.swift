@@ -4,7 +4,6 @@ package import Primitives
 
 /// The messages that gateways on different event loops and nodes exchange directly, bypassing the queues.
 package final class GatewayMessaging {
-    /// Buffers the messages for one other gateway until the next flush.
     private final class Outbox {
         var writer = ByteWriter()
     }

@@ -18,7 +18,6 @@ package final class NodeRequests {
     }
 
     private unowned let gateway: GatewayLoop
-    /// The unanswered requests to other nodes, by request number.
     private var pending: [UInt64: Request] = [:]
     /// Handles a request from another node. It may call `answer` later, on the event loop.
     package var handler: ((Bytes, _ answer: @escaping (Bytes) -> Void) -> Void)?

@@ -8,7 +8,7 @@
     package enum SabotageKind: String, Sendable, CaseIterable {
         /// A message is settled without being delivered.
         case drop
-        /// A message is delivered twice, both times as if for the first time.
+        /// A message is delivered twice, both times without the redelivered flag.
         case duplicate
         /// Two consecutive messages are delivered in reverse order.
         case swap

@@ -8,7 +8,6 @@ package enum ClientProtocol: String, CaseIterable, Sendable {
     /// The management API's requests that publish, get or declare.
     case http
 
-    /// The protocol's name in log lines.
     package var displayName: String {
         switch self {
         case .amqp091: "AMQP"
@@ -31,7 +30,6 @@ enum ForeignProtocol {
             "PROXY ": "the PROXY protocol",
         ].map { (Array($0.key.utf8), $0.value) }
 
-    /// Returns nil if the bytes look like no known protocol.
     static func name(of firstBytes: some Collection<UInt8>) -> String? {
         // The size of the first frame is followed by the key and the version of PeerProperties.
         if firstBytes.dropFirst(4).starts(with: [0, 17, 0, 1]) { return "the stream protocol" }

@@ -41,7 +41,6 @@ package final class GatewayConnection {
     package internal(set) var principal = Principal.nobody
     package internal(set) var vhost = ""
     var phase = Phase.handshake
-    /// How the user logs in, such as `PLAIN`.
     package var mechanism = ""
     package var clientProperties = FieldTable()
     package var clientID: ClientIdentifier?
@@ -127,7 +126,6 @@ package final class GatewayConnection {
 
     // MARK: Flushing
 
-    /// Includes the connection in the next flush.
     package func markDirty() {
         if !isDirty { gateway.enlist(self) }
     }

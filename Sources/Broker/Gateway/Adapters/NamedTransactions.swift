@@ -55,7 +55,6 @@ package final class NamedTransactions {
         open.values.flatMap { $0.claimed.intersection(tags) }.sorted { $0.lowerBound < $1.lowerBound }
     }
 
-    /// Opens a transaction whose name is not in use.
     package func begin(_ name: Bytes) throws(Refusal) {
         invariant(open[name] == nil, "the adapter has checked that the name is not in use")
         guard open.count < NamedTransactions.openLimit else {

@@ -8,7 +8,7 @@ final class PendingCommit {
     private var channels: [GatewayChannel]
     private let gateway: GatewayLoop
     private let since: Instant
-    /// Whether it counts in `ConnectionCount`, because a channel has lost its client.
+    /// Whether the commit is counted in `ConnectionCount`, because a channel has lost its client.
     private var isCounted = false
 
     init(of channels: [GatewayChannel], on gateway: GatewayLoop) {

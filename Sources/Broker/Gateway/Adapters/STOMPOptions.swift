@@ -19,7 +19,7 @@ package struct STOMPOptions: Sendable {
     /// Whether the CONNECTED frame omits the `server` header.
     package var hidesServer = false
     package var loginTimeout = Interval.seconds(10)
-    /// The largest body, in bytes, if that is to be less than `BrokerConfiguration.maxMessageSize`.
+    /// The largest body, in bytes. `BrokerConfiguration.maxMessageSize` also applies.
     package var maxFrameSize = Int.max
     /// The largest frame before the login, in bytes.
     package var maxFrameSizeBeforeLogin = 64 << 10

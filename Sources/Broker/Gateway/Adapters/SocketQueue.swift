@@ -42,7 +42,6 @@ final class SocketQueue {
     /// The transport's reduced high-water mark, and the size of a slice while memory is tight.
     private static let reducedSize = 32 << 10
     private static let sliceSize = 256 << 10
-    /// The approximate memory overhead of a segment, in bytes.
     private static let overhead = 160
 
     let transport: any ConnectionTransport
@@ -64,7 +63,7 @@ final class SocketQueue {
     var waitingBytes: Int { transport.waitingBytes + queuedBytes }
     var ownBytes: Int { transport.waitingBytes + headBytes + segments.count * SocketQueue.overhead }
 
-    /// - Parameter ends: see ``ConnectionTransport/write(_:partsEndingAt:)``. Parts do not occur behind large bodies.
+    /// - Parameter ends: see ``ConnectionTransport/write(_:partsEndingAt:)``. Parts never follow a queued large body.
     func write(_ bytes: UnsafeRawBufferPointer, partsEndingAt ends: [Int]) {
         guard segments.isEmpty else { return append(Segment(head: Bytes(copying: bytes))) }
         if ends.isEmpty { transport.write(bytes) } else { transport.write(bytes, partsEndingAt: ends) }

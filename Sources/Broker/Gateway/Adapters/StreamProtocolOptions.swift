@@ -7,7 +7,7 @@ package struct StreamProtocolOptions: Sendable {
     }
 
     package var advertised = Advertisement()
-    /// For TLS clients. Without a host of its own, it uses the one of `advertised`.
+    /// The address for TLS clients. If its host is nil, the host of `advertised` is used.
     package var advertisedTLS = Advertisement()
     /// The largest frame that a client may send, in bytes; 0 leaves the limit to the largest message size.
     package var frameMax: UInt32 = 1 << 20

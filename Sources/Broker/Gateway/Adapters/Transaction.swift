@@ -17,7 +17,6 @@ package final class Transaction {
 
     private let channel: GatewayChannel
     private(set) var settlements: [(run: AcknowledgedRun, settlement: Settlement)] = []
-    /// The annotations that are added before the settlements.
     var annotations: [(run: AcknowledgedRun, annotations: [Annotation])] = []
     /// The positions in `UnackedRing.heldTags` of the deliveries that the commit removes from their queues.
     private var removals: [Range<Int>] = []

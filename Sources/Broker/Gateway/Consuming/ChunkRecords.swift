@@ -11,9 +11,7 @@ struct ChunkRecords {
 
     let chunk: StreamChunk
     private(set) var offset: UInt64
-    /// Where the next record or entry starts in the chunk's data.
     private var position = 0
-    /// Where the current sub-batch ends.
     private var subBatchEnd: (offset: UInt64, position: Int)?
 
     init(_ chunk: StreamChunk) {

@@ -8,7 +8,6 @@ struct StreamArguments {
     static let offsetName = "x-stream-offset"
 
     let position: StreamPosition
-    /// Nil if the consumer wants every message.
     let filter: StreamFilter?
 
     /// Checks a subscription in the order in which RabbitMQ does.

@@ -17,7 +17,6 @@ package enum SubscriptionEnd: Sendable {
     /// The queue was deleted, or an exclusive consumer has replaced this one.
     case endedByQueue
     case permissionRevoked
-    /// A delivery was not acknowledged in time.
     case timedOut
     /// A shovel has reached records of a stream that cannot be unpacked. The text says which.
     case unreadable(String)

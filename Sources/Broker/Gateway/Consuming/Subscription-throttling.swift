@@ -11,7 +11,7 @@ import Topology
 /// While the cluster has nodes that cannot pause, the deliveries that still arrive are requeued instead.
 struct Throttle {
     enum Flow {
-        /// As many as the prefetch allows.
+        /// As many messages as the prefetch allows.
         case full
         /// The queue was asked to assign one message at a time and has not answered. Arriving messages are requeued.
         case reducing

@@ -83,7 +83,6 @@ package final class Subscription: QueueConsumer {
 
     package var hasUnsettled: Bool { outstanding > 0 }
 
-    /// Whether the subscription reads a stream, or the history of a queue.
     package var readsLog: Bool { feed != nil }
 
     /// How many messages the queue may send before they are settled; 0 leaves the limit to the queue.

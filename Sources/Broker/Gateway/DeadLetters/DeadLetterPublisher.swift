@@ -11,7 +11,6 @@ import Topology
 /// each once all target queues have stored it. A dead letter that is resent after a failover has the same number, so
 /// its targets drop the duplicate. If only some targets have stored it, it is retried for the others.
 final class DeadLetterPublisher {
-    /// How often idle sources and targets are ended.
     private static let sweepInterval = Interval.seconds(1)
     /// The number of dead letters that are routed before yielding the event loop for `routingPause`.
     private static let routingBatchSize = 1_024
@@ -51,7 +50,6 @@ final class DeadLetterPublisher {
 
     init(_ gateway: GatewayLoop) { self.gateway = gateway }
 
-    /// Starts consuming the dead letters of a queue.
     func serve(_ group: GroupID) {
         if let known = sources[group] {
             // The queue requests a consumer although this node has one. Replace that consumer if it is stale.

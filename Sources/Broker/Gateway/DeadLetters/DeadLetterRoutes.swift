@@ -3,7 +3,7 @@ import Topology
 
 /// Decides which changes of the topology can affect the blocked dead letters of a queue.
 struct DeadLetterRoutes {
-    /// What the routes depend on, besides bindings and target queues.
+    /// The settings that the routes depend on, besides bindings and target queues.
     private struct Inputs: Equatable {
         var vhost = ""
         var arguments: [TopologyValue?] = []

@@ -39,7 +39,7 @@ final class DeadLetterSource {
     var backlog = DeadLetterBacklog()
     /// Kept up to date only while the `BacklogFetcher` lists this source.
     var routes: DeadLetterRoutes?
-    /// What the queue was last told about the backlog.
+    /// The backlog as last reported to the queue.
     private var reported = BlockedDeadLetters()
     private(set) var fetch: BacklogFetch?
     /// No fetch starts before this time.

@@ -169,7 +169,7 @@ extension DelayedRoute {
         self = route
     }
 
-    /// Returns a message's head with an encoded route, or without its route.
+    /// Returns a message's head with the route header set to `route`, or removed if `route` is nil.
     static func head(of view: MessageView, _ scan: PropertyScan, with route: Bytes?) -> EnvelopeHead {
         var properties = ByteWriter()
         if let route {

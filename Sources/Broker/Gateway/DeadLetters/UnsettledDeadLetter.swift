@@ -19,7 +19,7 @@ struct UnsettledDeadLetter {
     var pending: [GroupID] = []
     /// Whether the dead letter has no route, or a target cannot take it until the topology changes.
     var isIncomplete = false
-    /// Whether it counts against the byte limits of its source and of the node.
+    /// Whether the dead letter counts against the byte limits of its source and of the node.
     var usesWindow = true
     /// The result of its last routing, and the generation of the topology at that time.
     var routed: RoutedDeadLetter?
@@ -51,7 +51,6 @@ struct LetterRoute {
     var cycleQueue: String?
 }
 
-/// A dead letter in the form in which it is published.
 struct RoutedDeadLetter {
     let head: Bytes
     let addressEnd: Int

@@ -5,7 +5,6 @@ import Topology
 
 /// Changes single messages of a queue. The caller checks the user's permission and the feature `single_messages`.
 package struct MessageEditor {
-    /// The most messages in one call.
     package static let batchLimit = 16 * MessageEdit.idLimit
 
     private let gateway: GatewayLoop

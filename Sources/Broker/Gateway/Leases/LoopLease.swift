@@ -3,7 +3,7 @@ package import NodeTypes
 package import Primitives
 package import Topology
 
-/// What the event loops know of their node's ``MetadataLease``. The defaults restrict nothing.
+/// The state of a node's ``MetadataLease``, as sent to its event loops. The defaults restrict nothing.
 package struct LeaseStatus: Equatable, Sendable {
     package var expiry: Instant
     package var fencedThrough: LogIndex
@@ -161,7 +161,6 @@ package final class LoopLease {
         partitionNotices.review(on: gateway)
     }
 
-    /// Answers the declarations that are fenced or have timed out.
     private func answerDeclarations() {
         let waiting = declarations
         declarations = []

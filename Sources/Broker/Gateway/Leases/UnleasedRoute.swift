@@ -17,7 +17,6 @@ final class UnleasedRoute {
         let key: Bytes
     }
 
-    /// The memory that the route takes, in bytes.
     let size: Int
     let address: Address
     /// Nil if the address alone decides the route, so that messages can share it.

@@ -4,7 +4,6 @@ extension GatewayLoop {
         listeners.removeAll()
     }
 
-    /// Accepts clients again after `shutDown`.
     package func reopen() { isShuttingDown = false }
 
     /// Tells all clients that the node stops, and accepts no new ones. The sockets close once the clients have

@@ -9,7 +9,7 @@ package enum AccessDecision: Sendable {
     init(isAllowed: Bool) { self = isAllowed ? .allowed : .denied }
 }
 
-/// What a login backend has answered for one login, and how long each answer may be used.
+/// Caches a login backend's permission decisions for one login.
 package struct AccessCache {
     /// How long an access stays allowed before the backend is asked again.
     private static let allowedLifetime = Interval.seconds(60)

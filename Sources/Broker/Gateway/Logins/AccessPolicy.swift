@@ -66,7 +66,7 @@ package protocol AccessPolicy: Sendable {
 }
 
 extension AccessPolicy {
-    /// For a policy that always decides without waiting.
+    /// The default, for a policy that always decides without waiting.
     package func ask(
         _ request: PermissionRequest, for client: LoginClient, on gateway: GatewayLoop,
         _ answer: @escaping (Result<Bool, LoginRefusal>) -> Void

@@ -1,7 +1,7 @@
 package import Primitives
 import Topology
 
-/// What a backend may know about a client besides its credentials.
+/// The details of a client, besides its credentials, that a login backend may use.
 package struct LoginClient: Hashable, Sendable {
     package var clientProtocol: ClientProtocol
     package var address: String

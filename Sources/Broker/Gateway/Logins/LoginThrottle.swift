@@ -54,7 +54,6 @@ package struct LoginThrottle: Sendable {
         records[key] = record
     }
 
-    /// Resets the failure count after a correct password.
     package mutating func succeeded(user: String, host: String) {
         records[LoginThrottle.key(user, host)] = nil
     }

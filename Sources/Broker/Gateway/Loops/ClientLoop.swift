@@ -22,7 +22,6 @@ final class ClientLoop {
     private let executor: any LoopExecutor
     private let main: LoopConfined<([LoopRequest]) -> Void>
 
-    /// The requests to send to the main loop at the end of the tick.
     private var requests: [LoopRequest] = []
     private var isFlushScheduled = false
     private var isFlushing = false
@@ -30,7 +29,6 @@ final class ClientLoop {
     private var lastProposal: UInt64 = 0
     private var completions: [UInt64: (Result<TopologyOutcome, ProposeFailure>) -> Void] = [:]
     private var lastCheckID: UInt64 = 0
-    /// The completions of pending metadata checks, by request number.
     private var pendingChecks: [UInt64: (Bool) -> Void] = [:]
     /// The callbacks of `whenSent` for each node, oldest first.
     private var markers: [NodeID: Ring<() -> Void>] = [:]

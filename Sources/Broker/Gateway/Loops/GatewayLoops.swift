@@ -9,7 +9,6 @@ package final class GatewayLoops {
     /// The channels to the other loops. Loop N is at index N - 1.
     let channels: [LoopChannel]
     package let connectionCount = ConnectionCount()
-    /// The alarms that were last sent to the other loops.
     private var sentAlarms = ClusterAlarms()
     /// The number of `LoopEvent.topology` events that were sent to the other loops.
     private var sentSteps: UInt64 = 0

@@ -9,7 +9,6 @@ final class LoopChannel {
     /// Holds nil until the client loop is initialized.
     private let client: LoopConfined<ClientLoop?>
     private var isStopped = false
-    /// The events to send to the client loop at the end of the tick.
     private var events: [LoopEvent] = []
     private var peerLinkEpochs: [NodeID: PeerLinkEpoch] = [:]
     /// The messages that wait for capacity on each peer link, in order. Bounded by `ClientLoop.window`.

@@ -20,7 +20,7 @@ enum LoopEvent: Sendable {
     case alarms(ClusterAlarms)
     /// The node's lease. It is sent after the topology changes that its grants require.
     case lease(LeaseStatus)
-    /// What the main loop knew of the other nodes when it handled the events that follow.
+    /// The main loop's view of the other nodes at the time of the events that follow.
     case peers(PeerStates)
 }
 
@@ -65,7 +65,7 @@ extension GatewayEvent {
 /// A message from a client loop to this node or another one.
 enum OutboundMessage: Sendable {
     case client(ClientMessage, group: GroupID)
-    /// For the gateway of the node's event loop with this number.
+    /// A payload for the gateway of the destination node's event loop `loop`.
     case gateway(Bytes, loop: UInt16)
     /// A marker goes to no node. The main loop reports when it has sent or dropped the messages before it.
     case marker

@@ -1,7 +1,7 @@
 import Primitives
 package import Topology
 
-/// What a principal can find and do in a virtual host. This is the only place that checks permissions for resources.
+/// Looks up resources in a virtual host for a principal. This is the only place that checks resource permissions.
 package struct Access {
     let gateway: GatewayLoop
     package let vhost: String
@@ -181,7 +181,6 @@ package struct Access {
         return authorization.askUndecided(for: user, on: gateway, retryingWhile: mayWait, retry)
     }
 
-    /// How long an operation waits for a backend that fails.
     private static let outageTimeout = Interval.seconds(15)
 
     /// Calls `done`, now or later, once `checks` needs no more answers from the user's backend. A backend that fails

@@ -69,7 +69,6 @@ package enum ArgumentRule: Sendable {
         .subtracting(["x-queue-type", "x-max-length-bytes", "x-queue-leader-locator"])
         .union(["x-dead-letter-exchange", "x-max-in-memory-length", "x-max-in-memory-bytes"])
 
-    /// Returns why the value is invalid, or nil if it is valid.
     func problem(_ value: FieldValue) -> String? {
         switch (self, value) {
         case (.number(let range), _):

@@ -61,7 +61,7 @@ extension Operations {
         }
     }
 
-    /// As `get`; the channel holds the message until ``GatewayChannel/settleHeld(_:)`` or its end.
+    /// Like `get`, but the channel holds the message until ``GatewayChannel/settleHeld(_:)`` or until it ends.
     package func take(from name: String, _ answer: @escaping Answer<TakenMessage?>) {
         get(from: name, autoAck: false) { result in
             guard case .success(let got?) = result else { return answer(result.map { _ in nil }) }

@@ -2,7 +2,6 @@ package import AMQP
 import AMQP10
 import Topology
 
-/// The validated arguments of a `queue.declare`.
 struct QueueArguments {
     /// Whether the queue is node-local and ends with its node, as exclusive and auto-delete queues do.
     var isTransient: Bool

@@ -7,7 +7,7 @@ package import Topology
 /// The copy of a client's message that goes to the delay queue, the internal queue behind delayed-message exchanges.
 final class DelayedCopy {
     let queue: GroupID
-    /// An encoded `DelayedRoute`.
+    /// An encoded `DelayedRoute`, to be stored in a header.
     let route: Bytes
     /// Whether the message is mandatory and has no other target. It is then returned too, as by RabbitMQ's plugin.
     let isAlsoReturned: Bool

@@ -38,7 +38,6 @@ struct HeldPublishes {
     /// Ordered by the first use of each queue.
     private(set) var shares: [Share] = []
     private var partIndices: [ObjectIdentifier: Int] = [:]
-    /// The bytes of all heads and bodies.
     private(set) var byteCount = 0
     /// The bytes that are counted in `ClientMemory`.
     var countedBytes = 0

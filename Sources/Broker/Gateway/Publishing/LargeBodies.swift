@@ -144,7 +144,6 @@ extension Publisher {
 }
 
 extension GatewayLoop {
-    /// The bytes of this loop's incomplete bodies and unanswered commands.
     package var publishedBytes: Int { largeBodies.receiving + largeBodies.unanswered }
 
     /// Resumes reading large bodies while memory is available.

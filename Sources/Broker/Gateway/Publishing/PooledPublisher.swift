@@ -170,7 +170,6 @@ package final class PooledPublisher {
         }
     }
 
-    /// Closes the sessions that have not been used for a while.
     package func tick(now: Instant) {
         if !targets.isEmpty { targets.endIdle(now: now) }
     }

@@ -10,7 +10,6 @@ extension PropertyScan {
         do { return try headerTable(in: raw) } catch { throw .malformed(error.text) }
     }
 
-    /// The message's TTL in milliseconds.
     func checkedExpiration(in raw: UnsafeRawBufferPointer) throws(Refusal) -> UInt64? {
         do { return try expirationMilliseconds(in: raw) } catch { throw .invalid(error.text) }
     }

@@ -42,7 +42,7 @@ extension Publisher {
     /// When the publisher last began to wait or was resumed. A suspension has no time limit.
     package var lastProgress: Instant { pace.isSuspended ? gateway.now : pace.lastProgress }
 
-    /// Calls `done` when the channel may go on, unless it has ended by then. The connection is not read meanwhile.
+    /// Calls `done` when the channel may continue, unless it has ended by then. The connection is not read meanwhile.
     package func whenReady(_ done: @escaping () -> Void) {
         precondition(pace.continuation == nil, "a channel waits for one thing at a time")
         if pace.distribution != nil {

@@ -25,7 +25,7 @@ struct PublishState {
     var unleasedRoute: UnleasedRoute?
 }
 
-/// What a message waits for, other than current metadata or a login backend, before it can be routed.
+/// The condition, other than current metadata or a login backend's answer, that a message needs before it is routed.
 enum RoutingWait {
     case endOfAlarm
     case majority

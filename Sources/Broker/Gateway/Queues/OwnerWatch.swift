@@ -60,7 +60,7 @@ final class OwnerWatch {
             || topology.effectiveArguments(of: record)["consumer-disconnected-timeout"] != nil
     }
 
-    /// The bytes that this node can still keep for all queues on silent nodes.
+    /// The bytes that this node can still buffer for all queues on unreachable nodes.
     private var room: Int { LargeBodies.limit(of: gateway.configuration.resourceLimits) / 2 - memory.keptBytes }
 
     var hasRoom: Bool { !handle.client.isBlocked && room > 0 }

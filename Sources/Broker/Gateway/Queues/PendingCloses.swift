@@ -13,7 +13,7 @@ final class PendingCloses {
         case sent
         /// The commands are committed, so clients of all nodes see their effect.
         case committed
-        /// As `committed`, and the queue is deleted if it has lost its last consumer.
+        /// Like `committed`, and the queue is deleted if it has lost its last consumer.
         case deletedIfUnused
     }
 

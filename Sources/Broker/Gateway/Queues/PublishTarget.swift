@@ -9,7 +9,7 @@ final class PublishTargets {
 
     fileprivate var targets: [GroupID: PublishTarget] = [:]
 
-    /// Whether a message counts as stored once it is spooled for a node-local queue on a silent node.
+    /// Whether a message for a node-local queue on an unreachable node counts as stored once a `SpoolWriter` has it.
     fileprivate let skipsSilentNodes: Bool
 
     init(skipsSilentNodes: Bool = false) { self.skipsSilentNodes = skipsSilentNodes }

@@ -9,7 +9,6 @@ package struct QueueCounts: Hashable, Sendable {
 package enum CountsAnswer: Hashable, Sendable {
     case counts(QueueCounts)
     case queueGone
-    /// The leader did not answer within `countsTimeout`.
     case timeout
 
     /// The counts, which are zero for a deleted queue; nil after a timeout.

@@ -14,7 +14,6 @@ package final class QueueHandles {
 
     private var node: any BrokerNode { gateway.node }
 
-    /// In a deterministic order.
     private var sorted: [QueueHandle] { byGroup.values.sorted { $0.group < $1.group } }
 
     func handle(for group: GroupID) -> QueueHandle {

@@ -170,7 +170,6 @@ final class QueueSession: QueueSessionDelegate {
 
     func endGroup() { handle.client.endGroup(id) }
 
-    /// - Returns: the consumer's number.
     func attach(_ source: any QueueConsumer, _ options: ConsumerOptions, _ answer: @escaping (Result) -> Void)
         -> UInt32
     {

@@ -21,7 +21,6 @@ package final class Alarms {
     /// Keeps slow clients from raising a memory alarm.
     let clientBudget: ClientBudget
     private var monitor: ResourceMonitor
-    /// The last resource report of each reachable peer.
     private var peerResources: [NodeID: NodeResources] = [:]
     private var lastReport = Instant.zero
     /// When blocked transactions are next considered; nil while this node has no memory alarm.

@@ -8,7 +8,6 @@ final class UsageLimiter {
     /// The usage counters that have a limit, as of the topology's access generation `generation`.
     private var limited: [Usage] = []
     private var generation: UInt64?
-    /// The last report sent to the other nodes, and its time.
     private var reported: [Usage: Int] = [:]
     private var reportedAt = Instant.zero
 

@@ -7,7 +7,7 @@ import Synchronization
 /// Permission checks are synchronous. A check without a cached answer is denied and recorded. The operation then calls
 /// `askUndecided`, and restarts when the answers arrive. Code that omits this call fails closed.
 package final class Authorization: Hashable, Sendable {
-    /// How long a publisher can go on after the answer that allowed it has expired.
+    /// How long a publisher can continue after the answer that allowed it has expired.
     static let recheckInterval = Interval.seconds(5)
     /// The pause before a failed backend is asked again for an operation that waits.
     private static let retryDelay = Interval.seconds(1)

@@ -49,7 +49,6 @@ extension GatewayLoop {
     }
 }
 
-/// Tries one login against each backend in order, until one accepts it.
 private struct BackendChain {
     let backends: [any Authenticator]
     let request: LoginRequest

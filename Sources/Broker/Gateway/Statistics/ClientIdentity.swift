@@ -2,7 +2,7 @@ import AMQP
 import Topology
 
 package struct ClientIdentity: Sendable {
-    /// As RabbitMQ names a connection: `127.0.0.1:40000 -> 127.0.0.1:5672`.
+    /// The name in RabbitMQ's format: `127.0.0.1:40000 -> 127.0.0.1:5672`.
     package var connectionName = ""
     /// The name that the client gave its connection.
     package var providedName: String?

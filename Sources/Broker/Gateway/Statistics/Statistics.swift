@@ -1,6 +1,5 @@
 package import Primitives
 
-/// An event loop's counters since the node started.
 package struct Statistics {
     package var churn = Churn()
     /// The two latest samples, taken every `sampleInterval`.
@@ -56,7 +55,7 @@ extension GatewayLoop {
             virtualHosts: trafficByVirtualHost, at: now)
     }
 
-    /// What clients have published since the last call, by exchange.
+    /// Returns and resets the per-exchange publish counters.
     package func takeExchangeTallies() -> [ExchangeTally] { statistics.exchanges.take() }
 
     func takeSample() {

@@ -1,7 +1,7 @@
 package import Primitives
 import Topology
 
-/// What the clients of one virtual host have sent and received since the node started.
+/// The traffic of one virtual host's clients since the node started.
 package struct VirtualHostTraffic: Hashable, Sendable {
     package var messages = MessageTraffic()
     package var receivedBytes: UInt64 = 0
@@ -17,7 +17,7 @@ package struct VirtualHostTraffic: Hashable, Sendable {
 }
 
 extension GatewayLoop {
-    /// The traffic of this loop's present and former clients, by the bytes of their virtual host's name.
+    /// The traffic of this loop's current and former clients, by the bytes of their virtual host's name.
     package var trafficByVirtualHost: [Bytes: VirtualHostTraffic] {
         var hosts = statistics.endedByVirtualHost
         for channel in channels.values {

@@ -18,7 +18,7 @@ package final class ChunkSubscription {
         package var group: String?
         /// The super stream over whose partitions the group's members are spread.
         package var superStream: String?
-        /// As the client sent them, for management.
+        /// The subscription's properties as the client sent them, for management.
         package var properties: [(name: String, value: String)] = []
 
         package init(id: UInt8, stream: String, position: StreamPosition, credit: Int) {

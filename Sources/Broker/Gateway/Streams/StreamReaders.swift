@@ -48,7 +48,7 @@ final class StreamReaders {
         var request: UInt64?
         var reserved = 0
         var reservedAt = Instant.zero
-        /// Whether it is in `waiting` or `failed`. A late answer may arrive meanwhile.
+        /// Whether the read is in `waiting` or `failed`. A late answer may arrive meanwhile.
         var isQueued = false
 
         init(_ stream: Stream, from offset: UInt64, size: Int) {

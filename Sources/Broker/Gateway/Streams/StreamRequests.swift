@@ -134,7 +134,6 @@ final class StreamRequests {
         for id in pending.filter({ $0.value.node == node }).keys.sorted() { send(id) }
     }
 
-    /// Ends the requests and cursors of streams that have been deleted.
     func metadataChanged() {
         readers.metadataChanged()
         for id in pending.filter({ isDeleted($0.value.group) }).keys.sorted() { finish(id, .failure(.streamDeleted)) }

@@ -1,4 +1,4 @@
-/// What management shows of a consumer of a stream, besides its `ConsumerSnapshot`.
+/// The management details of a stream consumer, in addition to its `ConsumerSnapshot`.
 package struct StreamConsumerSnapshot: Sendable {
     package enum Activity: String, Sendable {
         case up

@@ -16,7 +16,6 @@ package struct Tracing {
     /// Whether the firehose tracer is on for any virtual host.
     package private(set) var isCopying = false
 
-    /// Reloads the tracing parameters from the topology.
     mutating func follow(_ topology: Topology) {
         if case .int(let number)? = topology.parameter(Topology.traceIntervalParameter)?.value {
             interval = UInt64(clamping: number)
