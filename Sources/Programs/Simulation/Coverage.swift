@@ -175,7 +175,6 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case abandonedCommit = "commits that completed after their client had left"
 }
 
-/// Counts how often each coverage point was reached.
 package struct Coverage: Sendable {
     private var counts: [CoveragePoint: UInt64] = [:]
 

@@ -29,74 +29,67 @@ struct FinalPhase: SimulationComponent {
         if let absent { checkOutage(of: absent) }
         if !directories.unmounted.isEmpty { directories.mountMissedDisks() }
         let healed = now
-        simulation.eventually("every group has a leader in time", within: .seconds(2) + health.idlePassTime) {
+        eventually("every group has a leader in time", within: .seconds(2) + health.idlePassTime) {
             health.leaderlessGroup
         }
         // A node that changes its data directory twice in a row needs two or three seconds to get the metadata that
         // records its new incarnation.
-        simulation.eventually("queues of one node alone are served or gone", within: .seconds(5)) { unservedLocalQueue }
+        eventually("queues of one node alone are served or gone", within: .seconds(5)) { unservedLocalQueue }
         cluster.grow(by: plan.nodes - simulation.size)
         // The metadata group waits for the queues before it gives up an unmounted disk that may return.
         let timeout = Interval.seconds(plan.disks.away == nil ? 10 : 20)
         // A cluster with metadata learners changes one voter every three seconds.
-        simulation.eventually("every member votes in time", within: timeout + .seconds(plan.layout.isChosen ? 20 : 0)) {
+        eventually("every member votes in time", within: timeout + .seconds(plan.layout.isChosen ? 20 : 0)) {
             health.missingVoter
         }
-        simulation.eventually("the upgrade completes", within: .seconds(10)) { cluster.releases.unfinishedUpgrade }
+        eventually("the upgrade completes", within: .seconds(10)) { cluster.releases.unfinishedUpgrade }
         try? LastingOutages(script: Script(simulation: simulation)).runIfDrawn()
         try? LastingCuts(script: Script(simulation: simulation)).runIfDrawn()
-        simulation.eventually("blocked dead letters delay no others", within: .seconds(30)) {
+        eventually("blocked dead letters delay no others", within: .seconds(30)) {
             FailingServices.delayedDeadLetter(simulation)
         }
         simulation.isDraining = true
         // An abandoned move keeps its messages reserved for a minute.
         let drainTime = Interval.seconds(options.hasSingleMessages ? 150 : options.hasWorkQueues ? 90 : 30)
-        simulation.eventually("all queues drain, and every request is answered", within: drainTime) { undrainedQueue }
+        eventually("all queues drain, and every request is answered", within: drainTime) { undrainedQueue }
         simulation.transactions?.finish()
         simulation.applications?.finish()
         if let streams = simulation.streams {
-            simulation.eventually("the clients of streams finish", within: .seconds(30)) { streams.unfinishedWork }
-            simulation.eventually("retention applies", within: .seconds(15)) { streams.checker.excess }
-            simulation.eventually("all replicas have all records in their files", within: .seconds(30)) {
-                streams.missingRecord
-            }
+            eventually("the clients of streams finish", within: .seconds(30)) { streams.unfinishedWork }
+            eventually("retention applies", within: .seconds(15)) { streams.checker.excess }
+            eventually("all replicas have all records in their files", within: .seconds(30)) { streams.missingRecord }
         }
         if let shovels = simulation.shovels {
-            simulation.eventually("shovels drain their sources", within: .seconds(120)) {
-                shovels.checker.unfinishedWork
-            }
+            eventually("shovels drain their sources", within: .seconds(120)) { shovels.checker.unfinishedWork }
             if simulation.failure == nil { shovels.checker.checkFinalState() }
         }
         simulation.mqtt?.finish()
         // Runs with a planted bug skip this long wait, so that the search for a catching seed is fast.
         if plant == nil || options.scenario != nil {
-            simulation.eventually("every queue is at its preferred leader", within: .seconds(60)) {
-                health.misplacedQueue
-            }
+            eventually("every queue is at its preferred leader", within: .seconds(60)) { health.misplacedQueue }
         }
-        simulation.eventually("all replicas agree", within: .seconds(5)) { differingReplica }
-        simulation.eventually("no copy passes for late", within: .seconds(5)) { laggingReplica }
-        simulation.eventually("what rotted is repaired, read or not", within: .seconds(60)) { damagedEntry }
-        simulation.eventually("disk use is back to what is needed", within: .seconds(60)) { space.overfullDisk }
+        eventually("all replicas agree", within: .seconds(5)) { differingReplica }
+        eventually("no copy passes for late", within: .seconds(5)) { laggingReplica }
+        eventually("what rotted is repaired, read or not", within: .seconds(60)) { damagedEntry }
+        eventually("disk use is back to what is needed", within: .seconds(60)) { space.overfullDisk }
         simulation.eventually(
             "alarms end, and gateways give their memory back", invariant: "memory", within: .seconds(10)
-        ) {
-            heldResource
-        }
+        ) { heldResource }
         space.checkDiskAlarm()
-        simulation.eventually("idle queues hold no read buffers", within: .seconds(5)) { heldReadBuffers }
+        eventually("idle queues hold no read buffers", within: .seconds(5)) { heldReadBuffers }
         guard simulation.failure == nil else { return }
         StateComparison(simulation: simulation).run()
         queueChecker.checkFinalState()
         simulation.trace.log("all is well after \(Trace.seconds(Instant(nanoseconds: (now - healed).nanoseconds)))")
     }
 
+    private func eventually(_ aim: String, within limit: Interval, _ problem: () -> String?) {
+        simulation.eventually(aim, within: limit, problem)
+    }
+
     private var unservedLocalQueue: String? {
-        for queue in topology.groups where queue.isTransient {
-            let isServed = process(queue.members[0])?.serves(queue.group) == true
-            if !isServed { return "\(queue.members) do not serve \(queue.group)" }
-        }
-        return nil
+        topology.groups.first { $0.isTransient && process($0.members[0])?.serves($0.group) != true }
+            .map { "\($0.members) do not serve \($0.group)" }
     }
 
     private var undrainedQueue: String? {
@@ -116,10 +109,8 @@ struct FinalPhase: SimulationComponent {
 
     /// Describes a node that reports lagging replicas, which load balancers and operators would avoid.
     private var laggingReplica: String? {
-        for process in processes where process.shard.readiness.lateReplicas > 0 {
-            return "\(process.node) considers \(process.shard.readiness.lateReplicas) replicas to be lagging"
-        }
-        return nil
+        processes.first { $0.shard.readiness.lateReplicas > 0 }
+            .map { "\($0.node) considers \($0.shard.readiness.lateReplicas) replicas to be lagging" }
     }
 
     private var heldReadBuffers: String? {
@@ -190,7 +181,7 @@ struct FinalPhase: SimulationComponent {
     private func checkOutage(of node: NodeID) {
         simulation.coverage.add(.lastingOutage)
         simulation.advance(to: now + .seconds(1))
-        simulation.eventually("a live majority serves while a node stays down", within: .seconds(8)) {
+        eventually("a live majority serves while a node stays down", within: .seconds(8)) {
             cluster.expectedGroups.first { cluster.leader(of: $0) == nil && isCompleteAmongLiveNodes($0) }
                 .map { "\($0) has no leader; " + health.states(of: $0) }
         }

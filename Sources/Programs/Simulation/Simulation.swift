@@ -72,10 +72,8 @@ package final class Simulation {
         if options.hasTransactions && !plan.disks.losesEntries { transactions = TransactionWorkload(self) }
         applications = Applications(self)
         reconnectingClients = ReconnectingClient.clients(of: self)
-        for _ in 0..<plan.nodes {
-            volumes.append(Volume())
-            running.append(nil)
-        }
+        volumes = (0..<plan.nodes).map { _ in Volume() }
+        running = volumes.map { _ in nil }
         clocks = WallClocks(scheduler, nodes: plan.nodes, random: &self.random)
         faults.damagedNode = anyNode
         if plan.clocks.mayBeSlow { for node in nodes where self.random.oneIn(2) { directories.slowClock(of: node) } }
@@ -238,7 +236,9 @@ package final class Simulation {
         return old
     }
 
-    func countErrors(_ disk: VirtualDisk) {
+    func discardDisk(of node: NodeID, for next: Volume) { countErrors(swapDisk(next, on: node).disk) }
+
+    private func countErrors(_ disk: VirtualDisk) {
         coverage.add(.readError, disk.readErrors)
         coverage.add(.failedSync, disk.failedSyncs)
     }
@@ -284,9 +284,7 @@ package final class Simulation {
             elections: totals.elections, crashes: totals.crashes, snapshotsTaken: totals.snapshotsTaken,
             snapshotsInstalled: totals.snapshotsInstalled, segmentsRetired: totals.segmentsRetired,
             repairs: totals.repairs, confirmed: queueChecker.confirmedCount, events: scheduler.count,
-            simulated: simulated,
-            coverage: coverage,
-            failure: failure)
+            simulated: simulated, coverage: coverage, failure: failure)
         for process in processes { process.crash() }
         scheduler.clear()
         return result
@@ -307,9 +305,8 @@ package final class Simulation {
         scheduler.after(.milliseconds(500 + 5 * UInt64(plan.load.idleQueues))) { [unowned self] in compare() }
     }
 
-    // MARK: Time and chance
+    // MARK: Waiting and random choices
 
-    /// The time `interval` before now, or zero.
     func ago(_ interval: Interval) -> Instant {
         Instant(nanoseconds: now.nanoseconds - min(now.nanoseconds, interval.nanoseconds))
     }
@@ -320,9 +317,8 @@ package final class Simulation {
         while failure == nil {
             guard let found = problem() else { return }
             if now >= deadline { return fail(invariant, "\(aim): \(found)") }
-            advance(
-                to: min(
-                    deadline, now + .milliseconds(20 * plan.layout.pollingFactor + UInt64(plan.load.idleQueues / 10))))
+            let step = Interval.milliseconds(20 * plan.layout.pollingFactor + UInt64(plan.load.idleQueues / 10))
+            advance(to: min(deadline, now + step))
         }
     }
 
@@ -330,14 +326,11 @@ package final class Simulation {
     func wait(
         for limit: Interval, step: Interval = .milliseconds(1), until isMet: @escaping () -> Bool,
         then action: @escaping (_ isMet: Bool) -> Void
-    ) { wait(until: now + limit, step, isMet, action) }
-
-    private func wait(
-        until deadline: Instant, _ step: Interval, _ isMet: @escaping () -> Bool, _ action: @escaping (Bool) -> Void
     ) {
-        let isThere = isMet()
-        guard !isThere && now < deadline else { return action(isThere) }
-        scheduler.after(step) { [unowned self] in wait(until: deadline, step, isMet, action) }
+        let holds = isMet()
+        guard !holds && limit > .zero else { return action(holds) }
+        let rest = Interval(nanoseconds: limit.nanoseconds - min(limit, step).nanoseconds)
+        scheduler.after(step) { [unowned self] in wait(for: rest, step: step, until: isMet, then: action) }
     }
 
     /// A random node. In a large cluster, the members of busy groups are chosen more often than the idle nodes.

@@ -46,7 +46,6 @@ package struct SimulationOptions: Sendable {
     package var idleQueues: Int?
     /// The time that a loop needs for one unit of work; nil lets the seed or the scenario decide.
     package var workCost: Interval?
-    /// Receives each line of the trace.
     package var traceLine: (@Sendable (String) -> Void)?
 
     package init(
@@ -114,7 +113,6 @@ package struct SimulationOptions: Sendable {
 package struct SimulationFailure: Hashable, Sendable {
     package var invariant: String
     package var detail: String
-    /// The time of the violation on the virtual clock.
     package var time: Instant
 }
 
@@ -122,7 +120,6 @@ package struct SimulationResult: Sendable {
     package var seed: UInt64
     package var nodes: Int
     package var queues: Int
-    /// A digest of everything that happened, in order.
     package var hash: UInt64
     package var operations: UInt64
     package var elections: UInt64

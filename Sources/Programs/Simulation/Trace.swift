@@ -31,7 +31,6 @@ struct Trace {
         hash ^= hash >> 29
     }
 
-    /// Formats a time as seconds with six decimal places.
     static func seconds(_ time: Instant) -> String {
         let micros = String(time.nanoseconds / 1_000 % 1_000_000)
         return "\(time.nanoseconds / 1_000_000_000)." + String(repeating: "0", count: 6 - micros.count) + micros

@@ -47,7 +47,6 @@ final class SimulatedAMQP10Sender {
 
     // MARK: Sending
 
-    /// Sends what the credit and the window allow.
     func send() {
         switch transaction {
         case nil where usesTransactions:

@@ -68,9 +68,7 @@ final class Applications {
         }
         simulation.eventually(
             "all queues get their messages", invariant: DeliveryLedger.invariant, within: .seconds(30)
-        ) {
-            ledger.missingMessage
-        }
+        ) { ledger.missingMessage }
         for publisher in simulation.nodes.compactMap({ publishers[$0] }) {
             var sent: UInt64?
             publisher.process.loop(after: .zero) { [unowned self] in sent = call(with: publisher) }

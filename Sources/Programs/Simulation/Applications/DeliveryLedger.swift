@@ -22,7 +22,6 @@ final class DeliveryLedger {
     private static let firstNumber: UInt64 = 1 << 40
 
     private unowned let simulation: Simulation
-    /// The queues that each message is for, by its number.
     private var targets: [UInt64: [Inbox]] = [:]
     private var waitingInboxes: [Inbox] = []
 

@@ -88,7 +88,6 @@ final class Tenant {
         return true
     }
 
-    /// The messages that a queue holds, oldest first.
     func contents(of name: String) -> [(position: Position, message: UInt64, wait: MessageWait)] {
         guard let group = queue(name)?.group else { return [] }
         var found: [(position: Position, message: UInt64, wait: MessageWait)] = []

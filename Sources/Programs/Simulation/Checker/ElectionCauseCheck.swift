@@ -8,7 +8,6 @@ struct LeaderTerm {
     let began: Instant
     /// The time of the last leadership transfer or membership change.
     var movedAt = Instant.zero
-    /// Whether the leader stepped down voluntarily.
     var isOver = false
     /// Whether another node had won its pre-vote when this leader was elected. If that node misses the result, its
     /// higher term deposes the leader later.
@@ -52,8 +51,7 @@ final class ElectionCauseCheck: SimulationComponent {
         }
         let start = simulation.ago(Self.stablePeriod)
         guard let leaderTerm, !leaderTerm.isOver, !leaderTerm.hasRival, leaderTerm.process !== process,
-            leaderTerm.began <= start,
-            leaderTerm.movedAt <= start,
+            leaderTerm.began <= start, leaderTerm.movedAt <= start,
             plan.rawLoss == 0, plan.clientLoss == 0, simulation.isStable(leaderTerm.process, since: start)
         else { return }
         let voters = simulation.raftChecker.voters(leaderTerm.process, of: group)

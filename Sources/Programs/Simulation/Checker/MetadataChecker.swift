@@ -11,7 +11,6 @@ final class MetadataChecker: SimulationComponent {
     private var appliedRequests: [TopologyRequestID: LogIndex] = [:]
     /// The index at which each feature that affects the rules of queues was enabled.
     private var enabledAt: [ClusterFeature: LogIndex] = [:]
-    /// The data directories that were ever unmounted.
     private var everUnmounted: Set<StoreID> = []
 
     init(_ simulation: Simulation) { self.simulation = simulation }

@@ -154,7 +154,6 @@ final class QueueChecker: SimulationComponent {
     /// Records that a client has requested a deletion with `if-empty`.
     func beginDeletion(of group: GroupID) { deletions[group, default: 0] += 1 }
 
-    /// Records that a deletion with `if-empty` was refused.
     func keptFromDeletion(_ group: GroupID) {
         if let count = deletions[group] { deletions[group] = count > 1 ? count - 1 : nil }
     }
@@ -342,6 +341,5 @@ final class QueueChecker: SimulationComponent {
             }
     }
 
-    /// Must be called before each metadata change.
     func noteRoutes() { deadLetters.noteRoutes(in: topology, newestMessage: published.count) }
 }

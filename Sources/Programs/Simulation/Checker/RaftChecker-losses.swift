@@ -61,9 +61,7 @@ extension RaftChecker {
     /// Checks that the first leader after the loss of a majority has the longest surviving log.
     func checkFirstLeader(_ process: SimulatedProcess, _ group: GroupID, in term: Term) {
         guard let longest = longestLogEnds.removeValue(forKey: group), longest.index > process.base(of: group)
-        else {
-            return
-        }
+        else { return }
         let own = process.term(of: group, at: longest.index)
         if own != longest.term {
             fail(

@@ -50,7 +50,6 @@ final class RaftChecker: SimulationComponent {
         func hash(into hasher: inout Hasher) { hasher.combine(group.rawValue << 8 ^ UInt64(node.rawValue)) }
     }
 
-    /// Identifies a replica by its data directory and its group.
     struct StoredReplica: Hashable {
         var store: StoreID
         var group: GroupID
@@ -82,7 +81,6 @@ final class RaftChecker: SimulationComponent {
     var acknowledgements: [AcknowledgementKey: LogIndex] = [:]
     /// The restarted peers that each shard of each node has met since its last observed tick.
     var restarts: [NodeID: [Int: [PeerIdentity]]] = [:]
-    /// The committed configurations of each group, in log order.
     var configurations: [GroupID: [GroupConfiguration]] = [:]
     var entries: [EntryID: (checksum: UInt32, previous: Term?)] = [:]
     /// The entries that no replica has applied yet. They are kept because a replica's own copy may become unreadable.
@@ -205,9 +203,7 @@ final class RaftChecker: SimulationComponent {
         let state = process.state(of: entry.group)
         let isCounted = state.map { $0.mayVote && $0.isJoined || entry.index <= $0.commit.next } ?? false
         let isOwn = isCounted && process.term(of: entry.group, at: entry.index) == entry.term
-        let previous =
-            isCertain && isOwn
-            ? process.term(of: entry.group, at: entry.index - 1) : nil
+        let previous = isCertain && isOwn ? process.term(of: entry.group, at: entry.index - 1) : nil
         let name = EntryID(group: entry.group, index: entry.index, term: entry.term)
         guard let known = entries[name] else {
             entries[name] = (entry.header.checksum, previous)
@@ -327,8 +323,7 @@ final class RaftChecker: SimulationComponent {
             if state.applied < before.applied { fail("monotone apply", "\(process.node) in \(group)") }
         }
         if state.role == .leader, let before, before.role == .leader, before.term == state.term,
-            state.commit > before.commit,
-            process.term(of: group, at: state.commit) != state.term
+            state.commit > before.commit, process.term(of: group, at: state.commit) != state.term
         {
             fail(
                 "commit rule",

@@ -37,8 +37,7 @@ final class RefusalCheck: SimulationComponent {
     func sent(_ message: OutgoingMessage, in vhost: String = "/", through process: SimulatedProcess) {
         guard attempts[message.stamp.message] == nil else { return }
         attempts[message.stamp.message] = Attempt(
-            message: message, vhost: vhost, time: now, known: process.broker.oldestApplied,
-            hadLease: hasLease(process))
+            message: message, vhost: vhost, time: now, known: process.broker.oldestApplied, hadLease: hasLease(process))
     }
 
     /// Checks a refusal of several messages. At least one of them must have a cause.

@@ -30,7 +30,6 @@ struct RemovedReplicas {
         return removal.ended.map { now - $0 < .milliseconds(1) } ?? true ? removal.instance : nil
     }
 
-    /// Marks the removals up to `ticket` as durable.
     mutating func synced(_ ticket: UInt64, on store: StoreID, at now: Instant) {
         for replica in open where replica.store == store {
             let awaited = removals[replica]?.ticket ?? 0

@@ -18,7 +18,6 @@ struct SurvivingReplicas {
     private var replicas: [GroupID: [SurvivingReplica]] = [:]
     /// Every surviving log of each group, including those of replicas that cannot vote.
     private var groups: [GroupID: [RecoveredGroup]] = [:]
-    /// The entries that any surviving disk holds.
     private var entries: Set<RaftChecker.EntryID> = []
 
     /// Whether a surviving disk is an older copy, so that every group may have lost entries.
@@ -26,7 +25,6 @@ struct SurvivingReplicas {
     /// Whether every node runs on an older copy, and no disk is lost.
     private let isRestoredCluster: Bool
 
-    /// - Parameter stores: the contents of the surviving disks.
     init(_ stores: [(node: NodeID, contents: StoreContents)], lost: Set<NodeID>, hasOlderCopy: Bool = false) {
         self.hasOlderCopy = hasOlderCopy
         isRestoredCluster = hasOlderCopy && lost.isEmpty

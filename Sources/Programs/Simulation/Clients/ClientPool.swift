@@ -10,7 +10,6 @@ final class ClientPool {
     var simulation: Simulation { process.simulation }
     var random: SeededRandom
     private var connections: [SimulatedConnection] = []
-    /// The connections that are not shared between clients.
     private var ownConnections: [SimulatedConnection] = []
     private var connectionClients: [any SimulatedConnectionClient] = []
     private var workloads: [QueueWorkload] = []

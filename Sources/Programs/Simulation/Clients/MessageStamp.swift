@@ -4,7 +4,6 @@ import Primitives
 struct MessageStamp: Hashable {
     /// The message's number, unique in the simulation, from 1.
     var message: UInt64
-    /// Identifies the publisher within the simulation.
     var publisher: UInt64
     /// Counts the publisher's messages, from 1.
     var number: UInt64

@@ -1,7 +1,6 @@
 import AMQP
 import Primitives
 
-/// A method, with its message if it has content.
 struct ReceivedMethod {
     var method: Method
     var body = Bytes()

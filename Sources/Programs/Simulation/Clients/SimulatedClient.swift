@@ -21,7 +21,6 @@ protocol SimulatedClient: AnyObject {
     func close(_ done: @escaping () -> Void)
 }
 
-/// A client that has a connection of its own.
 protocol SimulatedConnectionClient: SimulatedClient {
     var socket: SimulatedSocket { get }
     /// Whether both the client and the broker have ended the connection.
@@ -77,9 +76,7 @@ enum ClientSettlement {
 }
 
 enum ClientEvent {
-    /// Publishes were confirmed or refused.
     case answered(messages: [UInt64], isStored: Bool)
-    /// A message came back as unroutable.
     case returned
     case delivered(IncomingMessage, consumer: String)
     /// Unsubscribing has returned these deliveries to their queue.

@@ -15,7 +15,6 @@ final class SimulatedConnection {
 
     private static let channelLimit: UInt16 = 1_000
 
-    /// Connects as `guest`.
     init(_ socket: SimulatedSocket, vhost: String = "/") {
         self.vhost = vhost
         self.socket = socket

@@ -12,7 +12,6 @@ final class SimulatedSocket: ConnectionTransport {
     private var adapter: (any ProtocolAdapter)?
     /// The bytes that the client has written and the broker has not read. An AMQP 0-9-1 client writes whole frames.
     var output = ByteWriter()
-    /// The bytes that `sendInChunks` has not passed on yet.
     private var unsent: [UInt8] = []
     private var input = ByteWriter()
     private var isBrokerReading = true
@@ -27,7 +26,6 @@ final class SimulatedSocket: ConnectionTransport {
     /// The number of unread bytes at which the broker is told to stop writing.
     private static let window = 1 << 10
 
-    /// Opens a socket to any of the process's event loops.
     init(_ process: SimulatedProcess, readDelay: Interval) {
         self.process = process
         let chosen = process.broker.anyLoop()
@@ -78,7 +76,6 @@ final class SimulatedSocket: ConnectionTransport {
         flush()
     }
 
-    /// Passes `output` to the broker, if it is reading.
     func flush() {
         guard isBrokerReading, let adapter, !output.isEmpty else { return }
         guard executor.isRunning else { return executor.run { [weak self] in self?.flush() } }

@@ -22,7 +22,6 @@ final class VirtualDisk: Disk, @unchecked Sendable {
     private var durableNames: [String: Int] = [:]
     private var changes: [DirectoryChange] = []
 
-    /// The number of upcoming reads that fail.
     var readErrorsLeft = 0
     var failsNextSync = false
     /// The number of changes that succeed before power fails; nil for never.
@@ -32,7 +31,6 @@ final class VirtualDisk: Disk, @unchecked Sendable {
     var onPowerLoss: () -> Void = {}
     /// The most bytes that all files together may take; nil for no limit.
     private var capacity: Int?
-    /// The numbers of errors that the disk has returned.
     private(set) var readErrors: UInt64 = 0
     private(set) var failedSyncs: UInt64 = 0
     /// For a planted bug: writes that equal the contents of the page cache are skipped.
@@ -223,7 +221,6 @@ final class VirtualDisk: Disk, @unchecked Sendable {
 
     var isFull: Bool { space == 0 }
 
-    /// Limits the capacity so that only `count` bytes are free.
     func fill(leaving count: Int) {
         capacity = Set(names.values).reduce(count) { $0 + files[$1].bytes.count }
     }

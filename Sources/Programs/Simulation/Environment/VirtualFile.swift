@@ -2,7 +2,6 @@ import Primitives
 
 /// A file of the virtual disk: its contents in the page cache, and the sectors that are not durable yet.
 struct VirtualFile {
-    /// A sector that was written since it was last synced.
     private struct DirtySector {
         /// The sector's durable contents, which are shorter if the file ended within it.
         var before: [UInt8]
@@ -13,7 +12,6 @@ struct VirtualFile {
     var bytes: [UInt8] = []
     private var dirty: [Int: DirtySector] = [:]
     private var durableLength = 0
-    /// The sectors whose reads fail.
     private var unreadable: Set<Int> = []
 
     private static func sectors(_ range: Range<Int>) -> ClosedRange<Int> {

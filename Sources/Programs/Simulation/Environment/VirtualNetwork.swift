@@ -8,7 +8,6 @@ final class VirtualNetwork {
 
     private unowned let simulation: Simulation
     private let size: Int
-    /// The peer link of each pair of nodes; see `pairIndex`.
     private var peerLinks: [VirtualPeerLink?]
     /// The number of active partitions in each direction, by `pairIndex`.
     private var cuts: [Int]
@@ -119,7 +118,6 @@ final class VirtualNetwork {
         }
     }
 
-    /// Sends a ping, which is an empty payload.
     func ping(_ connection: Int, from sender: SimulatedProcess, over link: VirtualPeerLink) {
         if !link.isBroken { forward(Bytes(), to: 1 - link.end(of: sender), shard: connection, over: link) }
     }

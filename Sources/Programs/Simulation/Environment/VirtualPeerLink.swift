@@ -49,7 +49,6 @@ final class VirtualPeerLink {
         return route
     }
 
-    /// The numbers of the link's connections.
     var connections: ClosedRange<Int> { 0...connection(of: ends[0].workers.count) }
 
     /// Returns the number of the connection that carries a shard's payloads.

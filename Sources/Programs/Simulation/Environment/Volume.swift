@@ -7,7 +7,6 @@ struct Volume {
     var atlas = FaultAtlas()
     /// The ID of the data directory; nil before the first start.
     var store: StoreID?
-    /// The incarnation of the last start on this disk.
     var incarnation = Incarnation(0)
     var wasDamaged = false
     /// Whether the log has lost records that cannot be identified.

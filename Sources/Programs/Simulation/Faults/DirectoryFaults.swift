@@ -20,7 +20,6 @@ final class DirectoryFaults: SimulationComponent {
     var copies: [NodeID: OldCopy] = [:]
     /// The nodes that run on a rolled-back disk and have not been refused or admitted since.
     var undetected: Set<NodeID> = []
-    /// The data directories that were ever rolled back.
     var rolledBack: Set<StoreID> = []
     /// The node whose unmounted disk must return, because another node's disk was lost meanwhile.
     private var mustReturn: NodeID?
@@ -64,10 +63,10 @@ final class DirectoryFaults: SimulationComponent {
     func replaceDisk(of node: NodeID) {
         simulation.crash(node, isPowerLoss: true)
         simulation.trace.note(node, "loses its disk", 0, 0)
-        let old = simulation.swapDisk(Volume(), on: node)
-        simulation.countErrors(old.disk)
+        let store = simulation.volume(of: node).store
+        simulation.discardDisk(of: node, for: Volume())
         forget(node)
-        if let store = old.store { simulation.raftChecker.lost(store) }
+        if let store { simulation.raftChecker.lost(store) }
         replaceUndetectedDisks()
         if plan.clocks.mayBeSlow && random.oneIn(2) { slowClock(of: node) }
         simulation.coverage.add(.diskLoss)
@@ -80,9 +79,7 @@ final class DirectoryFaults: SimulationComponent {
         let node = faults.damagedNode
         guard tracksDirectories, simulation.lostNode == nil, isSettled, simulation.volume(of: node).store != nil,
             health.canSpare([node])
-        else {
-            return
-        }
+        else { return }
         if random.oneIn(2) { process(anyNode)?.pause(for: randomTime(.milliseconds(100), .seconds(2))) }
         simulation.crash(node, isPowerLoss: true)
         simulation.trace.note(node, "disk away", 0, 0)
@@ -141,8 +138,7 @@ final class DirectoryFaults: SimulationComponent {
         return cluster.expectedGroups.allSatisfy { group in
             // The newest configuration may be truncated, so the previous one counts too. The lost node may also have
             // sent a membership change already.
-            processes.flatMap { $0.configurations(of: group).suffix(2) }.allSatisfy {
-                configuration in
+            processes.flatMap { $0.configurations(of: group).suffix(2) }.allSatisfy { configuration in
                 let voters = configuration.descriptor.members.filter { $0.role == .voter }
                 guard voters.allSatisfy({ $0.node != node || $0.store == store }) else { return false }
                 let count = voters.count { voter in
@@ -193,15 +189,13 @@ final class DirectoryFaults: SimulationComponent {
         simulation.crash(node, isPowerLoss: false)
         simulation.trace.note(node, "given up", 0, 0)
         simulation.coverage.add(.retiredStore)
-        simulation.countErrors(simulation.swapDisk(unmounted.removeValue(forKey: node) ?? Volume(), on: node).disk)
+        simulation.discardDisk(of: node, for: unmounted.removeValue(forKey: node) ?? Volume())
         restart(node)
     }
 
     // MARK: Older copies
 
-    private func copyDisk(of node: NodeID) {
-        if let process = process(node) { copyDisk(of: process) }
-    }
+    func copyDisk(of node: NodeID) { if let process = process(node) { copyDisk(of: process) } }
 
     func copyDisk(of process: SimulatedProcess) {
         let node = process.node
@@ -231,7 +225,7 @@ final class DirectoryFaults: SimulationComponent {
             simulation.trace.note(node, "put back", copy.mark.frame, 0)
             simulation.raftChecker.noteRollback(copy.volume.store)
             if let store = copy.volume.store { rolledBack.insert(store) }
-            simulation.countErrors(simulation.swapDisk(copy.volume, on: node).disk)
+            simulation.discardDisk(of: node, for: copy.volume)
             simulation.coverage.add(.olderCopy)
         }
         undetected = Set(victims)
@@ -279,7 +273,7 @@ final class DirectoryFaults: SimulationComponent {
         simulation.trace.note(node, "sets aside", 0, 0)
         var next = Volume()
         next.leastIncarnation = Incarnation(process.shard.incarnation.rawValue + 1)
-        simulation.countErrors(simulation.swapDisk(next, on: node).disk)
+        simulation.discardDisk(of: node, for: next)
         forget(node)
         simulation.raftChecker.lost(process.shard.store)
         simulation.coverage.add(.setAside)
@@ -314,8 +308,7 @@ final class DirectoryFaults: SimulationComponent {
         guard let (log, recovered, _) = simulation.openLog(node) else { return }
         let shard = Shard(
             node: other, peers: nodes.filter { $0 != other }, recovered: recovered, configuration: plan.shard,
-            services: [QueueService.self, MQTTStoreService.self],
-            seed: random.next(), now: now)
+            services: [QueueService.self, MQTTStoreService.self], seed: random.next(), now: now)
         // A rolled-back copy may predate the cluster's admission of the disk, and then has no owner.
         if shard.stores.nodeOfLocalStore != node
             && (shard.stores.nodeOfLocalStore != nil || !rolledBack.contains(store))

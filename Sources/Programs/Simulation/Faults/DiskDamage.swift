@@ -34,7 +34,6 @@ struct DiskDamage: SimulationComponent {
         corrupt(FaultAtlas.name(of: atlas.segments[position].number), footer)
     }
 
-    /// Damages one of the two copies of a segment's header.
     private func damageHeader() {
         let atlas = simulation.atlas(of: node)
         let choice = atlas.segments.indices.filter { !atlas.segments[$0].isHeaderDamaged }
@@ -71,7 +70,6 @@ struct DiskDamage: SimulationComponent {
         corrupt(FaultAtlas.name(of: location.segment), start..<start + Int(location.length))
     }
 
-    /// Makes the sector in the middle of an entry unreadable.
     func makeUnreadable(_ entry: EntryLocation) {
         guard let file = disk.find(FaultAtlas.name(of: entry.segment)) else { return }
         simulation.setVolume(of: node) { $0.wasDamaged = true }

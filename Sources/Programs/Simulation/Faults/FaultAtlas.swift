@@ -12,7 +12,6 @@ struct FaultAtlas {
     struct Segment {
         var number: UInt32
         var frames: [Frame] = []
-        /// The byte range of the footer and the trailer.
         var footer: Range<Int>?
         var isFooterDamaged = false
         var isHeaderDamaged = false

@@ -11,7 +11,6 @@ final class FaultInjector: SimulationComponent {
     private let freshQueues: FreshQueues
     /// The only node whose disk may currently be damaged, unmounted, lost or rolled back.
     var damagedNode = NodeID(1)
-    /// No fault begins before this moment.
     var pausedUntil = Instant.zero
     /// The number of new leaders that still get a fault in this series, and the earliest start of the next series.
     private var leadersLeft: UInt64 = 0
@@ -23,7 +22,6 @@ final class FaultInjector: SimulationComponent {
         freshQueues = FreshQueues(simulation)
     }
 
-    /// Whether a new fault may begin now.
     var isActive: Bool { hasFaults && now >= pausedUntil }
 
     func begin() {

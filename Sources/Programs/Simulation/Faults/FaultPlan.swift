@@ -29,9 +29,7 @@ struct FaultPlan {
     var powerLoss: Interval?
     /// The relative frequencies of damage to footers, headers, the identity file, entries and any log frame.
     var damageWeights: [UInt64] = []
-    /// A disk runs out of space for a while.
     var fullDisk: Interval?
-    /// A disk is replaced by an empty one.
     var diskLoss: Interval?
     /// A member is removed from its group and added again.
     var memberRemoval: Interval?
@@ -39,7 +37,6 @@ struct FaultPlan {
     var move: Interval?
     /// A process stops gracefully, after transferring its leaderships.
     var stop: Interval?
-    /// A leader transfers its leadership to a random node.
     var transfer: Interval?
     var clocks = ClockFaults()
     /// A data connection silently drops all further packets, while heartbeats still arrive.
@@ -48,7 +45,6 @@ struct FaultPlan {
     var newLeaderFaultOdds: UInt64 = 0
     /// A new leader's messages are dropped, and its node fails at its first commit, so that the replicas' logs diverge.
     var divergesLogs = false
-    /// A process starts on its own disk with another node's ID.
     var wrongNodeID: Interval?
     /// Two nodes exchange heartbeats, but cannot open a data connection.
     var dataLinkPartition: Interval?
@@ -336,10 +332,8 @@ struct DiskFaults: Equatable {
 
     /// A disk is rolled back while the only node that could detect the rollback is down.
     var unwitnessedCopies: Interval?
-    /// An operator restores all disks from older copies.
     var areAllRestored = false
 
-    /// Whether committed entries may be lost.
     var losesEntries: Bool { majority != nil || unwitnessedCopies != nil || areAllRestored }
     /// Whether these faults exclude disk damage and the loss of single disks.
     var needsIntactDisks: Bool { losesAnother || renewal != nil || losesEntries }

@@ -63,11 +63,7 @@ struct StorageFaults: SimulationComponent {
             guard cluster.members(of: group).contains(node) else { return true }
             guard let state = process.state(of: group), state.mayVote, state.isJoined else { return false }
             return cluster.members(of: group).allSatisfy { member in
-                guard
-                    let known = self.process(member)?.configurations(of: group).last?.descriptor
-                else {
-                    return false
-                }
+                guard let known = self.process(member)?.configurations(of: group).last?.descriptor else { return false }
                 guard let own = known.member(node), own.store == process.shard.store else { return false }
                 let voters = known.members.count { $0.role == .voter }
                 return own.role == .voter || cluster.hasLearners(group) && voters >= cluster.voterCount(of: group)
@@ -75,7 +71,6 @@ struct StorageFaults: SimulationComponent {
         }
     }
 
-    /// Fills a node's disk, and frees it after a while.
     private func fillDisk(of node: NodeID) {
         let disk = simulation.disk(of: node)
         disk.fill(leaving: random.oneIn(2) ? 0 : Int(random.next(below: 256 << 10)))

@@ -26,7 +26,7 @@ struct UnwitnessedRollback: SimulationComponent {
         simulation.crash(roles.absent, isPowerLoss: true)
         simulation.keptDown.insert(roles.absent)
         scheduler.after(randomTime(.milliseconds(10), .seconds(1))) {
-            if let process = process(roles.restored) { directories.copyDisk(of: process) }
+            directories.copyDisk(of: roles.restored)
             // Each restart brings elections that the restored directory will have forgotten.
             restartSome(of: [roles.witness, roles.restored])
             scheduler.after(.seconds(3)) { restore(roles) }
@@ -53,7 +53,7 @@ struct UnwitnessedRollback: SimulationComponent {
             return
         }
         simulation.trace.note(roles.restored, "restored without a witness", copy.mark.frame, 0)
-        simulation.countErrors(simulation.swapDisk(copy.volume, on: roles.restored).disk)
+        simulation.discardDisk(of: roles.restored, for: copy.volume)
         directories.rolledBack.insert(store)
         directories.strandedWitness = roles.witness
         simulation.keptDown.insert(roles.witness)

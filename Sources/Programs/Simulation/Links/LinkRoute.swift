@@ -52,7 +52,6 @@ struct LinkRoute {
     var from: End
     var to: End
     var kind = Kind.queue
-    /// Whether the source is read over AMQP 1.0.
     var usesAMQP10 = false
     /// Whether the shovel is in every node's configuration.
     var isStatic = false

@@ -19,7 +19,6 @@ final class LinkWorkload {
     private let prefetch: Int64
     /// The length at which the first target queue of each shovel refuses messages.
     private let targetLength: Int64
-    /// One publisher or consumer for each queue, by queue name.
     private var channels: [String: SimulatedChannel] = [:]
     /// The channel that consumes from the federated queue.
     private weak var waitingConsumer: SimulatedChannel?

@@ -14,7 +14,7 @@ final class MQTTApplication {
         /// Without retained messages, a clean session's SUBACK waits only for the other nodes.
         var wantsRetained = true
         var hasWill = false
-        /// Whether the client keeps subscribing to the next topic below `lastNewsTopic/`, or publishes to the latest one.
+        /// Whether the client keeps subscribing to the next topic below `news/`, or publishes to the latest one.
         var followsNews = false
         /// Whether the client never drops a connection that the broker has accepted.
         var isSteady = false

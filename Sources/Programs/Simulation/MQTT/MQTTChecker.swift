@@ -129,7 +129,7 @@ final class MQTTChecker {
 
     func subscribed(_ profile: MQTTApplication.WorkloadProfile) {
         guard !profile.isPersistent else {
-            // A topic below `lastNewsTopic/` is used only after its SUBACK packet.
+            // A topic below `news/` is used only after its SUBACK packet.
             let filters = profile.followsNews ? ["news/#"] : profile.subscriptions.map(\.filter)
             var subscriber = subscribers.removeValue(forKey: key(profile)) ?? Subscriber()
             subscriber.filters = filters

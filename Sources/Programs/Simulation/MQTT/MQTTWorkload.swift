@@ -46,7 +46,7 @@ final class MQTTWorkload {
     let model: MQTTStoreModel
     /// The mean number of steps after which a client loses its connection.
     let stepsPerLoss: UInt64
-    /// The last topic below `lastNewsTopic/` for which a persistent session has got its SUBACK packet.
+    /// The number of the last topic below `news/` for which a persistent session has got its SUBACK packet.
     var lastNewsTopic = 0
     private var applications: [MQTTApplication] = []
     private var sleeper: SleepingDevice?

@@ -18,7 +18,6 @@ final class SimulatedMQTTConnection {
 
     var process: SimulatedProcess { socket.process }
 
-    /// Returns nil if the broker accepts no clients.
     init?(_ socket: SimulatedSocket, _ version: MQTTVersion, seed: UInt64) {
         self.socket = socket
         self.version = version

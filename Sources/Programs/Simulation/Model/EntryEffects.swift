@@ -7,15 +7,12 @@ struct CommandID: Hashable {
 
 /// The effects of one queue entry, sorted by kind.
 struct EntryEffects {
-    /// The deliveries that answer `basic.get`.
     var gets: [CommandID: Delivery] = [:]
-    /// The answers to drains.
     var drains: [CommandID: (through: UInt64, ready: UInt64)] = [:]
     /// Changes of the single active consumer: first the former one, then the new one.
     var activity: [(id: ConsumerID, isActive: Bool)] = []
     /// The conditional deletions whose conditions hold.
     var sealed: Set<CommandID> = []
-    /// The commands whose message or consumer was refused.
     var refused: Set<CommandID> = []
     /// The sessions that had commands in the entry.
     var activeSessions: Set<SessionID> = []

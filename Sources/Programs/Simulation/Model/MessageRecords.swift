@@ -4,7 +4,6 @@ import QuorumQueue
 struct MessageRecords {
     /// The `MessageStamp.number` of each publisher's last stored message.
     var newestOfPublisher: [UInt64: UInt64] = [:]
-    /// The messages that the queue has refused at some time.
     var refused: Set<UInt64> = []
     /// How often each message was sent to a consumer.
     var assignments: [UInt64: Int] = [:]

@@ -67,7 +67,6 @@ extension QueueModel {
         }
     }
 
-    /// Checks the state after an entry.
     mutating func checkCredit() {
         if !work.isUsed, machine.messagesReady > machine.messagesReservedAhead,
             let id = credit.attached.values.filter(isServed).min()

@@ -26,9 +26,7 @@ extension QueueModel {
         }
         if let (id, numbers) = work.lookahead.reserved, isIntended(id) {
             for position in numbers.compactMap({ consumers[id]?.held[$0] })
-            where live[position]?.stamp.message == message {
-                work.lookahead.promised[position] = id
-            }
+            where live[position]?.stamp.message == message { work.lookahead.promised[position] = id }
         }
         // A queue for dead letters can get a message more than once, so another process may have had an earlier copy.
         guard !wasGiven(message, to: receiver.node, receiver.incarnation),

@@ -2,7 +2,6 @@ import QuorumQueue
 
 /// The model's state of back-offs and refused dead letters.
 struct RetryRecords {
-    /// The time at which the last back-off ends.
     var backOffEnd: UInt64 = 0
     /// The last refused dead letter of each session, until the session has heard of the refusal.
     var refusedDeadLetters: [SessionID: UInt64] = [:]
@@ -57,7 +56,6 @@ extension QueueModel {
         return waiting > 0 && waiting + count > capacity ? "ordered retries" : nil
     }
 
-    /// Checks one message that a consumer is about to get.
     mutating func checkRetry(of message: Message, number: UInt64, to id: ConsumerID) {
         guard let consumer = consumers[id] else { return }
         if let invariant = violation(ifGiving: 1, to: consumer) {

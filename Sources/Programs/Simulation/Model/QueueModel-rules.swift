@@ -322,7 +322,6 @@ struct ReadyOrder {
     }
 }
 
-/// The queue's single active consumer.
 struct ActiveConsumer: CustomStringConvertible {
     var id: ConsumerID?
     /// Whether the consumer's node has been unreachable since its last delivery.

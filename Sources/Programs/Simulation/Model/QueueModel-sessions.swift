@@ -97,43 +97,32 @@ extension QueueModel {
     // MARK: Commands of sessions
 
     mutating func perform(_ command: Command, _ session: SessionID, get: Delivery?, isRefused: Bool) {
+        func id(_ number: UInt32) -> ConsumerID { ConsumerID(session: session, number: number) }
         switch command {
         case .close: close(session)
-        case .attach(let number, let options):
-            if !isRefused { attach(ConsumerID(session: session, number: number), options) }
-        case .detach(let number): detach(ConsumerID(session: session, number: number))
-        case .setPrefetch(let number, let prefetch):
-            consumers[ConsumerID(session: session, number: number)]?.prefetch = prefetch == 0 ? 2_000 : prefetch
+        case .attach(let number, let options): if !isRefused { attach(id(number), options) }
+        case .detach(let number): detach(id(number))
+        case .setPrefetch(let number, let prefetch): consumers[id(number)]?.prefetch = prefetch == 0 ? 2_000 : prefetch
         case .settle(let number, let numbers):
-            let id = ConsumerID(session: session, number: number)
-            let isAtMostOnce = consumers[id].map { $0.isAutoAck && $0.creditLimit != nil } ?? false
-            for position in take(numbers, from: id) {
+            let isAtMostOnce = consumers[id(number)].map { $0.isAutoAck && $0.creditLimit != nil } ?? false
+            for position in take(numbers, from: id(number)) {
                 end(position, as: live[position]?.death != nil ? .deadLettered : isAtMostOnce ? .dropped : .settled)
             }
-        case .discard(let number, let numbers):
-            for position in take(numbers, from: ConsumerID(session: session, number: number)) { discard(position) }
-        case .return(let number, let numbers, .lost):
-            requeueRemaining(numbers, by: ConsumerID(session: session, number: number))
-        case .blocked(let number, let deadLetters):
-            consumers[ConsumerID(session: session, number: number)]?.blocked = deadLetters.count
+        case .discard(let number, let numbers): for position in take(numbers, from: id(number)) { discard(position) }
+        case .return(let number, let numbers, .lost): requeueRemaining(numbers, by: id(number))
+        case .blocked(let number, let deadLetters): consumers[id(number)]?.blocked = deadLetters.count
         case .return(let number, let numbers, let reason):
-            for position in take(numbers, from: ConsumerID(session: session, number: number)) {
-                requeue(position, reason)
-            }
+            for position in take(numbers, from: id(number)) { requeue(position, reason) }
         case .postpone(let number, let numbers, let reason, let due):
             hasOptions = true
-            for position in take(numbers, from: ConsumerID(session: session, number: number)) {
-                requeue(position, reason, until: due)
-            }
-        case .annotate(let number, let numbers, let annotations):
-            annotate(numbers, of: ConsumerID(session: session, number: number), with: annotations)
-        case .credit(let number, let limit, _): setCredit(limit, of: ConsumerID(session: session, number: number))
+            for position in take(numbers, from: id(number)) { requeue(position, reason, until: due) }
+        case .annotate(let number, let numbers, let annotations): annotate(numbers, of: id(number), with: annotations)
+        case .credit(let number, let limit, _): setCredit(limit, of: id(number))
         case .get, .take:
-            let consumer = ConsumerID(session: session, number: 0)
+            let consumer = id(0)
             if consumers[consumer] == nil { attach(consumer, ConsumerOptions(prefetch: .max)) }
             if let get { deliver(get, isLast: false, toOperator: command == .take) }
-        case .lookAhead(let number, let limit):
-            work.lookahead.limits[ConsumerID(session: session, number: number)] = limit == 0 ? nil : Int(limit)
+        case .lookAhead(let number, let limit): work.lookahead.limits[id(number)] = limit == 0 ? nil : Int(limit)
         case .purge: purge()
         case .purgeDeadLetters, .reviveDeadLetters: unpark(revives: command == .reviveDeadLetters)
         case .pause(let end):

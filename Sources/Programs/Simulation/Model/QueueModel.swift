@@ -26,7 +26,6 @@ struct QueueModel {
         /// Whether the message waits for the default back-off after repeated refusals.
         var isBackedOff = false
         var isRejected = false
-        /// Whether the message has exceeded the delivery limit.
         var isOverLimit = false
         /// Whether an AMQP 1.0 receiver has added the annotation `SimulatedAMQP10Receiver.mark`.
         var isMarked = false
@@ -81,7 +80,6 @@ struct QueueModel {
         /// The queue dropped the message and had no dead-letter exchange, or sent it pre-settled on an AMQP 1.0 link,
         /// whose client may have discarded it while detaching.
         case dropped
-        /// Taken and settled as a dead letter.
         case deadLettered
         /// Discarded because of its job key, or deleted or moved by an operator.
         case removed
@@ -143,7 +141,6 @@ struct QueueModel {
     }
 
     var applied: LogIndex { machine.appliedIndex }
-    /// The queue's time, in milliseconds.
     var time: UInt64 { machine.time.milliseconds }
     /// The number of messages still to be consumed. Without a dead-letter exchange, those over the delivery limit wait
     /// for an operator instead.
@@ -172,7 +169,6 @@ struct QueueModel {
     /// The progress through one session's batch of commands.
     struct BatchCursor {
         var session: SessionID?
-        /// The number of the next command.
         var sequence: UInt64 = 0
         var isRefused = false
     }

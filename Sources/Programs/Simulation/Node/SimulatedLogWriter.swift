@@ -133,9 +133,7 @@ final class SimulatedLogWriter {
     private func misdirection(of frame: Frame) -> DiskDamage.Misdirection? {
         let odds = simulation.plan.misdirection
         guard odds > 0, simulation.hasFaults, process.node == simulation.faults.damagedNode, process.random.oneIn(odds)
-        else {
-            return nil
-        }
+        else { return nil }
         let range = frame.offset..<frame.offset + frame.byteCount
         guard frame.content != .footer, range.upperBound <= disk.count(of: frame.file) else { return nil }
         return DiskDamage.Misdirection(

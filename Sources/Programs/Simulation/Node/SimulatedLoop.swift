@@ -10,7 +10,6 @@ final class SimulatedLoop: LoopExecutor, @unchecked Sendable {
     /// The longest that the loop serves its sockets before it runs its tasks.
     private let longestDelay: Interval
     private var random: SeededRandom
-    /// When the last submitted task runs.
     private var lastTask = Instant.zero
     private(set) var stalledUntil = Instant.zero
     /// The work that became due during a stall, in order.

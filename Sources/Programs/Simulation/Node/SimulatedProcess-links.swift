@@ -11,7 +11,6 @@ extension SimulatedProcess {
 
     // MARK: Admission
 
-    /// Returns the reason to refuse a peer, or nil to admit it.
     func refusal(of remote: SimulatedProcess) -> PeerRefusal? {
         let peer = AuthenticatedPeer(
             simulated: remote.identity, cluster: remote.driver.peers.clusterID,
@@ -39,7 +38,6 @@ extension SimulatedProcess {
         return .staleIncarnation(remote.identity, by: known)
     }
 
-    /// Handles a peer's refusal of this process.
     func refused(_ refusal: PeerRefusal, by peer: NodeID) {
         guard !isEnding else { return }
         simulation.trace.log("\(node) is refused by \(peer): \(refusal)")

@@ -15,7 +15,6 @@ final class SimulatedProcess {
     let node: NodeID
     /// The highest feature level of the process's release.
     let level: FeatureLevel
-    /// The nodes to which the process opens peer links.
     var peers: [NodeID]
     let shard: Shard
     private(set) var driver: NodeDriver!
@@ -223,7 +222,6 @@ final class SimulatedProcess {
         broker.plant(bug)
     }
 
-    /// Passes the output of a shard's tick to the checkers.
     func inspect(_ output: ShardOutput, of shard: Shard) {
         simulation.raftChecker.observe(self, shard, output)
         simulation.cluster.releases.check(output, of: self, shard)

@@ -173,7 +173,7 @@ final class RunbookOperator: SimulationComponent {
         if awaitHealthyCluster() { simulation.coverage.add(.soleReplicaCopied) }
     }
 
-    /// Runbook 3.
+    /// Runbook 3: a node restarts on a copy of its data directory.
     private func moveDirectory(of node: NodeID) {
         simulation.crash(node, isPowerLoss: false)
         simulation.setVolume(of: node) { $0.isCopy = true }
@@ -250,7 +250,7 @@ final class RunbookOperator: SimulationComponent {
         var stores: [(node: NodeID, contents: StoreContents)] = []
         for (node, copy) in copies.sorted(by: { $0.key < $1.key }) {
             let volume = copy.snapshot(&random)
-            simulation.countErrors(simulation.swapDisk(volume, on: node).disk)
+            simulation.discardDisk(of: node, for: volume)
             MajorityLoss(simulation: simulation).recover(node, by: .olderCopy)
             guard let contents = try? StoreInspection(disk: volume.disk).contents() else {
                 fail("recovery", "the copy of \(node) cannot be read")

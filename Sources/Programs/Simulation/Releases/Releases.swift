@@ -11,7 +11,6 @@ final class Releases: SimulationComponent {
     static let invariant = "older nodes can read it"
 
     unowned let simulation: Simulation
-    /// The nodes that still have the earlier release installed.
     private var outdated: [NodeID]
 
     init(_ simulation: Simulation) {

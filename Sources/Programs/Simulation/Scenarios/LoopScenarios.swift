@@ -67,7 +67,6 @@ struct LoopScenarios {
         }
     }
 
-    /// Opens a connection of its own, on any loop.
     private func openChannel(on node: NodeID) throws -> SimulatedChannel {
         try script.unwrap(try script.process(node).clients.openConnection()?.openChannel(), "channel on \(node)")
     }

@@ -80,7 +80,6 @@ final class TenantScript {
         }
     }
 
-    /// Disconnects the clients, and deletes the queues.
     func end() throws {
         for connection in connections where connection.process.isAlive { connection.leave() }
         try script.settle()

@@ -2,7 +2,6 @@ import AMQP
 import Primitives
 import QuorumQueue
 
-/// How a queue treats job keys.
 struct JobProfile {
     static let keyCount: UInt64 = 8
 

@@ -28,7 +28,6 @@ struct JobRecords {
     /// The messages that were deleted or purged, and not stored again since. The queue has no move receipt for them.
     var erased: Set<UInt64> = []
     var refusedMoves: Set<PublishingID> = []
-    /// The events of the current entry.
     var events: [Event] = []
     /// The positions of delayed messages that were released after their time. The next entry makes them ready.
     var overdue: [UInt64] = []

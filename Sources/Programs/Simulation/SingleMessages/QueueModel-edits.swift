@@ -102,7 +102,6 @@ extension QueueModel {
         }
     }
 
-    /// Whether the queue has ever accepted the message.
     func hasStored(_ number: UInt64) -> Bool { fates[number].map { $0 != .refused } ?? false }
 
     /// Returns whether the queue has stored or refused a moved message before. The model identifies it by its body.

@@ -3,7 +3,6 @@ import QuorumQueue
 
 // The invariants of job keys. The model keeps its own keys, and checks each of the machine's decisions against them.
 extension QueueModel {
-    /// A publish with a key.
     struct JobStep {
         let header: JobHeader
         /// Whether the machine found the key in use, and discarded the new or the old message.

@@ -23,7 +23,6 @@ struct StreamModel {
         machine.stream?.status ?? StreamStatus(firstOffset: 0, nextOffset: 0, lastChunkOffset: 0)
     }
 
-    /// The chunks that retention has not removed.
     var retained: ArraySlice<Chunk> {
         let first = status.firstOffset
         return chunks[chunks.partitioningIndex { $0.offsets.upperBound > first }...]
@@ -73,7 +72,6 @@ struct StreamModel {
         }
     }
 
-    /// The stream's next offset after an entry.
     func end(after index: LogIndex) -> UInt64 { ends.prefix(Int(index.rawValue)).last ?? 0 }
 
     /// Returns the retained records that the files on a disk hold intact. The disk has to be a copy.

@@ -70,8 +70,7 @@ final class StreamReplicaChecker {
 
     /// Checks a node that is about to delete a stream's files before an offset.
     func willTrim(_ group: GroupID, before offset: UInt64, on node: NodeID) {
-        guard let first = checker.models[group]?.status.firstOffset, offset > first,
-            !simulation.plan.disks.losesEntries
+        guard let first = checker.models[group]?.status.firstOffset, offset > first, !simulation.plan.disks.losesEntries
         else { return }
         let last = lastCopies(of: group, on: node, among: simulation.nodes).subtracting(
             OffsetRanges([offset..<UInt64.max]))

@@ -19,9 +19,7 @@ final class AMQP10MoverConnection: MoverConnection {
     /// If this is set, the client leaves its deliveries unsettled until the commit.
     let keepsJobsAfterRollback: Bool
     private var random: SeededRandom
-    /// The channel of each role.
     private let channels: [UInt16]
-    /// The next delivery ID of each channel.
     private var nextDeliveryIDs: [UInt32] = [0, 0, 0]
     /// The sending links that have no credit yet. No job is requested before they have.
     private var awaitingCredit: Set<UInt32> = [Role.coordinator.rawValue, Role.sender.rawValue]
@@ -32,7 +30,6 @@ final class AMQP10MoverConnection: MoverConnection {
 
     private var simulation: Simulation { socket.process.simulation }
 
-    /// Fails if the broker accepts no client.
     init?(_ socket: SimulatedSocket, seed: UInt64) {
         guard let adapter = socket.connect(to: AMQP10Connection.self, port: 5_672) else { return nil }
         var random = SeededRandom(seed: seed)

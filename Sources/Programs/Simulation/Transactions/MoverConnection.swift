@@ -16,7 +16,6 @@ protocol MoverConnection: AnyObject {
     func begin()
     /// Sends a message in the transaction, without waiting for an answer.
     func send(_ body: Bytes, to queue: String, flaw: ResultFlaw?)
-    /// Acknowledges a job in the transaction.
     func accept(_ delivery: String)
     func end(commits: Bool)
 }
@@ -29,7 +28,6 @@ enum MoverEvent {
     case closed(failsCommit: Bool)
 }
 
-/// The broker's answer to the end of a transaction.
 enum TransactionOutcome {
     case committed
     /// Nothing has taken effect.

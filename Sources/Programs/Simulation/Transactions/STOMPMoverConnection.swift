@@ -15,7 +15,6 @@ final class STOMPMoverConnection: MoverConnection {
 
     private var simulation: Simulation { socket.process.simulation }
 
-    /// Fails if the broker accepts no client.
     init?(_ socket: SimulatedSocket, seed: UInt64) {
         guard let adapter = socket.connect(to: STOMPConnection.self, port: 61_613) else { return nil }
         self.socket = socket

@@ -101,9 +101,7 @@ final class TransactionWorkload {
     private func publishJob(on channel: SimulatedChannel) {
         let checker = simulation.queueChecker
         guard let group = queue(Self.jobs)?.group, checker.models[group]?.unconsumedCount ?? 0 < Self.backlogLimit
-        else {
-            return
-        }
+        else { return }
         let stamp = checker.newMessage(checker.newPublisher(of: group), PublishOptions())
         channel.publish(BasicPublish(routingKey: Self.jobs), stamp)
     }

@@ -22,7 +22,6 @@ final class MetadataRounds: SimulationComponent {
     }
 
     unowned let simulation: Simulation
-    /// The number in the name of the current virtual host.
     private var number = 1
     /// Earlier virtual hosts that may still exist.
     private var leftovers: [String] = []

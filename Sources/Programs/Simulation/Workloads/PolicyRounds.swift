@@ -14,7 +14,6 @@ final class PolicyRounds: SimulationComponent {
     unowned let simulation: Simulation
     /// Whether the policy is set; nil if that is unknown.
     private var isSet: Bool?
-    /// When the pending change was requested.
     private var changingSince: Instant?
     /// The messages that were rejected under the policy, and whose outcome is not known yet.
     private var rejected: [(message: UInt64, at: Instant)] = []

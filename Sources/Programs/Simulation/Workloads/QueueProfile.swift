@@ -20,7 +20,6 @@ struct QueueProfile {
 
     static func getsDeadLetters(_ queue: String?) -> Bool { deadLetterTargets.contains { $0 == queue } }
 
-    /// The queue to which `source` dead-letters a message.
     static func deadLetterTarget(of stamp: MessageStamp, from source: String) -> String {
         if FailingServices.contains(source) { return FailingServices.target(of: stamp) }
         return RetryCycle.deadLetterTargets[source] ?? deadLetters

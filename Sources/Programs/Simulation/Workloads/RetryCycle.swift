@@ -17,7 +17,6 @@ enum RetryCycle {
     /// limit, so the default would hide a deadlock.
     static let deadLetterWindow: UInt32 = 8
 
-    /// The target of each queue's dead letters.
     static let deadLetterTargets = [work: retry, retry: work]
 
     static func contains(_ queue: String) -> Bool { queue == work || queue == retry }

@@ -7,7 +7,6 @@ struct ClusterLayout {
     var nodes = 3
     /// The number of nodes that join after the cluster has started.
     var joiners = 0
-    /// The number of zones; 0 if the nodes have none.
     var zones = 0
     /// Whether an option or a scenario has chosen the layout. Other runs have three or five nodes, which all vote.
     var isChosen = false

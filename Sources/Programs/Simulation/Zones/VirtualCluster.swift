@@ -62,7 +62,6 @@ final class VirtualCluster: SimulationComponent {
 
     func leader(of group: GroupID) -> NodeID? { processes.first { $0.serves(group) }?.node }
 
-    /// The number of voters that a group should have.
     func voterCount(of group: GroupID) -> Int {
         group != .topology ? members(of: group).count : nodes.count >= 5 ? 5 : 3
     }
