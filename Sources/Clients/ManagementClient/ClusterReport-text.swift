@@ -7,7 +7,7 @@ extension ClusterReport {
 
     /// Tables, notes, the remaining fault tolerance and, in the last line, the verdict.
     package var text: String {
-        let title = "Cluster \(overview["cluster_name"]?.text ?? ""), as seen by \(view.names[view.observer])"
+        let title = "Cluster \(overview.cluster_name), as seen by \(view.names[view.observer])"
         var sections = [title.printable, nodeTable]
         let notes = [
             readinessNotes, configurationNotes, setAsideNotes, clockNotes, timeoutNotes, unstartedLinkNotes,
@@ -28,18 +28,17 @@ extension ClusterReport {
 
     /// The nodes, with the number of queues that each leads.
     package var nodeTable: String {
-        let hasZones = nodes.contains { $0["zone"]?.string != nil }
+        let hasZones = nodes.contains { $0.zone != nil }
         var titles = ["node", "state", "leads", "AMQP", "HTTP", "peers", "metadata", "alarms"]
         if hasZones { titles.insert("zone", at: 2) }
         var table = TextTable(titles)
         for node in nodes {
             var row: [String] = [
-                view.names[node.nodeName], view.state(of: node).text, "\(leaders.leads[node.nodeName] ?? 0)",
-                node["client_address"]?.text ?? "", node["management_address"]?.text ?? "",
-                node["peer_address"]?.text ?? "", view.metadataRole(of: node),
-                ClusterReport.alarms(node).joined(separator: ", "),
+                view.names[node.name], view.state(of: node).text, "\(leaders.leads[node.name] ?? 0)",
+                node.client_address, node.management_address, node.peer_address, view.metadataRole(of: node),
+                node.alarms.joined(separator: ", "),
             ]
-            if hasZones { row.insert((node["zone"]?.string ?? "").printable, at: 2) }
+            if hasZones { row.insert((node.zone ?? "").printable, at: 2) }
             table.append(row)
         }
         return table.text
@@ -54,21 +53,17 @@ extension ClusterReport {
     }
 
     private var readinessNotes: [String] {
-        nodes.compactMap { node in
-            node["not_ready"]?.string.map { "\(view.names[node.nodeName]) is not ready: \($0)." }
-        }
+        nodes.compactMap { node in node.not_ready.map { "\(view.names[node.name]) is not ready: \($0)." } }
     }
 
     private var configurationNotes: [String] {
-        configurationFaults.map { fault in
-            "Configuration of \(view.names[fault["node"]?.text ?? ""]): \(fault["reason"]?.text ?? "")"
-        }
+        configurationFaults.map { "Configuration of \(view.names[$0.node]): \($0.reason ?? "")" }
     }
 
     private var setAsideNotes: [String] {
         nodes.flatMap { node in
-            (node["set_aside"]?.array ?? []).map { directory in
-                "\(view.names[node.nodeName]) moved its former data to \(directory.text). If a restored node "
+            (node.set_aside ?? []).map { directory in
+                "\(view.names[node.name]) moved its former data to \(directory). If a restored node "
                     + "has served clients while other nodes were down, confirmed messages may exist only there. "
                     + "Before you delete the directory, see 'Backup and recovery' in the manual."
             }
@@ -131,9 +126,10 @@ extension ClusterReport {
     }
 
     private var unstartedLinkNotes: [String] {
-        [("shovels", "shovel", "shovel"), ("upstreams", "federation upstream", "federation")].compactMap {
-            member, noun, command in
-            guard let count = overview["unstarted_links"]?[member]?.integer, count > 0 else { return nil }
+        let links = overview.unstarted_links
+        let kinds = [(links?.shovels, "shovel", "shovel"), (links?.upstreams, "federation upstream", "federation")]
+        return kinds.compactMap { count, noun, command in
+            guard let count, count > 0 else { return nil }
             return "\(count) \(count == 1 ? "\(noun) is" : "\(noun)s are") paused and never ran here: an earlier "
                 + "release or an import stored the definitions without effect. Review them with "
                 + "'warren \(command) list', then use 'warren \(command) resume' or 'warren \(command) delete'."
@@ -141,9 +137,9 @@ extension ClusterReport {
     }
 
     private var timeoutNotes: [String] {
-        var timeouts: [String: Int64] = [:]
-        for link in nodes.flatMap({ $0["cluster_links"]?.array ?? [] }) {
-            if let timeout = link["failure_timeout"]?.integer { timeouts[link.nodeName] = timeout }
+        var timeouts: [String: UInt64] = [:]
+        for link in nodes.flatMap({ $0.cluster_links ?? [] }) {
+            if let timeout = link.failure_timeout { timeouts[link.name] = timeout }
         }
         guard Set(timeouts.values).count > 1 else { return [] }
         let values = timeouts.sorted { $0.key < $1.key }.map { "\($0.value) ms on \(view.names[$0.key])" }
@@ -160,10 +156,8 @@ extension ClusterReport {
         // An isolated node compares its clock with outdated readings of the others.
         guard !view.isIsolated else { return [] }
         return nodes.compactMap { node in
-            guard let error = node["clock_error"]?.integer, error.magnitude >= Self.clockToleranceMilliseconds else {
-                return nil
-            }
-            return "The clock of \(node.nodeName) is \(error.magnitude / 1_000) s \(error > 0 ? "ahead" : "behind"). "
+            guard let error = node.clock_error, error.magnitude >= Self.clockToleranceMilliseconds else { return nil }
+            return "The clock of \(node.name) is \(error.magnitude / 1_000) s \(error > 0 ? "ahead" : "behind"). "
                 + "TTLs and delays follow the majority's clocks."
         }
     }

@@ -2,12 +2,13 @@ package import ManagementFormat
 
 /// What `warren status` shows: nodes, leaders and queues as one node sees them, and whether the cluster is healthy.
 package struct ClusterReport: Sendable {
-    /// `/api/overview`.
-    let overview: JSON
+    /// The overview and the nodes as the node sent them, for JSON output.
+    private let answers: (overview: JSON, nodes: [JSON])
+    let overview: ClusterOverview
     let view: ClusterView
     /// Covers all queues, including those that are not shown.
-    let leaders: QueueLeaders
-    let page: QueuePage
+    private(set) var leaders: QueueLeaders
+    private(set) var page: QueuePage
     /// Failed shovels and federation links do not make the cluster unhealthy.
     private(set) var failedShovels = 0
     private(set) var failedFederationLinks = 0
@@ -28,35 +29,31 @@ package struct ClusterReport: Sendable {
 
     /// - Parameters: the API's answers at these paths, and the queues to show (all by default).
     package init(overview: JSON, nodes: [JSON], queues: [JSON], page: QueuePage? = nil) {
-        self.overview = overview
-        view = ClusterView(observer: overview["node"]?.string ?? "", nodes: nodes)
-        leaders = QueueLeaders(queues: queues, nodes: nodes)
+        answers = (overview, nodes)
+        self.overview = ClusterOverview(json: overview)
+        view = ClusterView(observer: self.overview.node ?? "", nodes: nodes.map(NodeStatus.init(json:)))
+        leaders = QueueLeaders(queues: queues.map(QueueSummary.init(json:)), nodes: view.nodes)
         self.page = page ?? QueuePage(queues)
     }
 
     package init(_ client: ManagementClient, showing extent: Extent) async throws(ManagementFailure) {
         // The history is only shown together with queues.
         let query = if case .noQueues = extent { "" } else { ClusterTrends.query }
-        var (overview, view) = try await ClusterReport.fetch(client, query: query)
+        var report = try await ClusterReport.fetch(client, query: query)
         // A fault may have begun since the node was chosen.
         let hasAlternatives = await client.addresses.count > 1
-        if view.hasSilentPeers || (view.isIsolated && hasAlternatives) {
+        if report.view.hasSilentPeers || (report.view.isIsolated && hasAlternatives) {
             if hasAlternatives { await client.preferBestConnected() }
-            (overview, view) = try await ClusterReport.fetch(client, query: query)
+            report = try await ClusterReport.fetch(client, query: query)
         }
-        switch extent {
-        case .allQueues:
+        self = report
+        if case .allQueues = extent {
             page = QueuePage(try await client.list(["queues"]))
             leaders = QueueLeaders(queues: page.queues, nodes: view.nodes)
-        case .noQueues:
+        } else {
             leaders = try await QueueLeaders.ask(client, nodes: view.nodes)
-            page = QueuePage([])
-        case .page(let wish):
-            leaders = try await QueueLeaders.ask(client, nodes: view.nodes)
-            page = try await QueuePage.ask(client, wish, of: leaders.count)
         }
-        self.overview = overview
-        self.view = view
+        if case .page(let wish) = extent { page = try await QueuePage.ask(client, wish, of: leaders.count) }
     }
 
     /// Adds the replicas that lack messages, failed links, parked messages and the queues that need one zone.
@@ -77,69 +74,57 @@ package struct ClusterReport: Sendable {
         }
     }
 
-    private static func fetch(
-        _ client: ManagementClient, query: String
-    ) async throws(ManagementFailure) -> (JSON, ClusterView) {
+    /// A report without queues.
+    private static func fetch(_ client: ManagementClient, query: String) async throws(ManagementFailure) -> Self {
         let overview = try await client.get(["overview"], query: query)
-        let nodes = try await client.get(["nodes"]).array ?? []
-        return (overview, ClusterView(observer: overview["node"]?.string ?? "", nodes: nodes))
+        return ClusterReport(overview: overview, nodes: try await client.get(["nodes"]).array ?? [], queues: [])
     }
 
-    /// `/api/nodes`.
-    var nodes: [JSON] { view.nodes }
+    var nodes: [NodeStatus] { view.nodes }
 
-    private func nodes(_ state: NodeState) -> [String] { nodes.filter { view.state(of: $0) == state }.map(\.nodeName) }
+    private func nodes(_ state: NodeState) -> [String] { nodes.filter { view.state(of: $0) == state }.map(\.name) }
 
     package var reachesAllNodes: Bool { view.unreachable.isEmpty }
 
     /// A sentence that says whose view this is, if the node that was asked is cut off from the majority.
     package var caveat: String? { view.caveat.map { $0 + "." } }
 
-    private var unreadyNodes: [String] { nodes.filter { $0["not_ready"]?.string != nil }.map(\.nodeName) }
-
-    /// Pairs of running nodes that are not connected to each other, each pair once.
-    private var missingPeerLinks: [[String]] {
-        nodes.flatMap { node in
-            (node["not_linked"]?.array ?? []).map(\.text).filter { node.nodeName < $0 }.map { [node.nodeName, $0] }
-        }
-    }
-
-    static func alarms(_ node: JSON) -> [String] {
-        [("mem_alarm", "memory"), ("disk_free_alarm", "disk")].filter { node[$0.0]?.bool == true }.map(\.1)
-    }
+    private var unreadyNodes: [String] { nodes.filter { $0.not_ready != nil }.map(\.name) }
 
     /// Every node is up, connected to all others and has its replicas, at least one accepts clients, and every queue
     /// and MQTT store has a leader. No listener is closed, no restriction is misspelt, and no replica of a stream lacks
     /// messages. Alarms do not count, because they only block publishers.
     package var isHealthy: Bool {
-        reachesAllNodes && nodes(.drained).count < nodes.count && missingPeerLinks.isEmpty && unreadyNodes.isEmpty
+        reachesAllNodes && nodes(.drained).count < nodes.count && nodes.unlinkedPairs.isEmpty && unreadyNodes.isEmpty
             && leaders.leaderless.isEmpty && leaderlessStores.isEmpty && configurationClauses.isEmpty
             && foreignNodes.isEmpty && incompleteReplicas.isEmpty
     }
 
-    var configurationFaults: [JSON] { overview["configuration_faults"]?.array ?? [] }
+    var configurationFaults: [ConfigurationFault] { overview.configuration_faults ?? [] }
 
     private var configurationClauses: [String] {
-        [("closed_listener", "a listener is closed"), ("misspelt_setting", "a setting is misspelt")].compactMap {
-            kind, text in
-            let names = Set(configurationFaults.filter { $0["kind"]?.string == kind }.compactMap { $0["node"]?.string })
+        let closed = (ConfigurationFault.Kind.closedListener, "a listener is closed")
+        return [closed, (.misspeltSetting, "a setting is misspelt")].compactMap { kind, text in
+            let names = Set(configurationFaults.filter { $0.kind == kind.rawValue }.map(\.node))
             return names.isEmpty ? nil : "\(text) on \(view.names.list(names.sorted()))"
         }
     }
 
-    /// Nodes of another cluster that share this one's DNS name.
-    private var foreignNodes: [String] { (overview["foreign_nodes"]?.array ?? []).map(\.text.printable) }
+    private var foreignNodes: [String] { (overview.foreign_nodes ?? []).map(\.printable) }
 
-    private var mqttStores: [JSON] { overview["mqtt_stores"]?.array ?? [] }
+    private var mqttStores: [MQTTStoreHealth] { overview.mqtt_stores ?? [] }
 
     /// The virtual hosts whose MQTT store has no leader.
-    private var leaderlessStores: [String] {
-        mqttStores.filter { $0["has_leader"]?.bool == false }.compactMap { $0["vhost"]?.string }
+    private var leaderlessStores: [String] { mqttStores.filter { $0.has_leader == false }.map(\.vhost) }
+
+    /// The replicas of these queues and of all MQTT stores.
+    private func replicas(with queues: [QueueSummary]) -> [ReplicaSet] {
+        queues.compactMap(\.replicas) + mqttStores.map(\.replicas).filter { !$0.members.isEmpty }
     }
 
     /// How many more nodes can fail before the metadata, an MQTT store or one of the listed queues loses its majority.
     /// Nil if the node that was asked cannot know.
-    package var faultTolerance: Int? { view.faultTolerance(of: page.queues.filter(\.isReplicatedQueue) + mqttStores) }
+    package var faultTolerance: Int? { view.faultTolerance(of: replicas(with: page.queues.filter(\.isReplicated))) }
 
     /// A summary in one line.
     package var verdict: String { ((isHealthy ? [healthySummary] : problems) + warnings).joined(separator: "; ") }
@@ -162,7 +147,7 @@ package struct ClusterReport: Sendable {
             let witnesses = names.list(view.witnesses(of: node))
             parts.append("\(names[node]) is reachable from \(witnesses) but not from \(names[view.observer])")
         }
-        parts += missingPeerLinks.map { "\(names.list($0)) are not connected" }
+        parts += nodes.unlinkedPairs.map { "\(names.list($0)) are not connected" }
         if !unreadyNodes.isEmpty { parts.append(clause(unreadyNodes, "not ready")) }
         if case let leaderless = leaders.leaderless, !leaderless.isEmpty {
             let named = leaderless.prefix(10).joined(separator: ", ").printable
@@ -186,7 +171,7 @@ package struct ClusterReport: Sendable {
     }
 
     private var copyClauses: [String] {
-        let count = (page.queues + mqttStores).count { ReplicaSet($0).joining != nil }
+        let count = replicas(with: page.queues).count { $0.joining != nil }
         return count == 0 ? [] : ["\(count) \(count == 1 ? "queue has" : "queues have") replicas without the data yet"]
     }
 
@@ -199,7 +184,7 @@ package struct ClusterReport: Sendable {
 
     private var alarmClauses: [String] {
         ["memory", "disk"].compactMap { resource in
-            let alarmed = nodes.filter { ClusterReport.alarms($0).contains(resource) }.map(\.nodeName)
+            let alarmed = nodes.filter { $0.alarms.contains(resource) }.map(\.name)
             return alarmed.isEmpty ? nil : "\(resource) alarm on \(view.names.list(alarmed))"
         }
     }
@@ -208,16 +193,16 @@ package struct ClusterReport: Sendable {
         "\(view.names.list(nodes)) \(nodes.count == 1 ? "is" : "are") \(state)"
     }
 
-    package var nodesJSON: JSON { .array(nodes) }
+    package var nodesJSON: JSON { .array(answers.nodes) }
 
     package var json: JSON {
         var members: [String: JSON] = [
-            "cluster_name": overview["cluster_name"] ?? .null, "node": overview["node"] ?? .null,
-            "nodes": .array(nodes), "queues": .array(page.queues), "healthy": .bool(isHealthy),
+            "cluster_name": answers.overview["cluster_name"] ?? .null, "node": answers.overview["node"] ?? .null,
+            "nodes": nodesJSON, "queues": .array(page.json), "healthy": .bool(isHealthy),
             "verdict": .string(verdict), "queue_count": .integer(Int64(leaders.count)),
             "isolated": .bool(view.isIsolated), "fault_tolerance": faultTolerance.map { .integer(Int64($0)) } ?? .null,
         ]
-        members["unstarted_links"] = overview["unstarted_links"]
+        members["unstarted_links"] = answers.overview["unstarted_links"]
         members["incomplete_replicas"] = incompleteReplicas.isEmpty ? nil : .array(incompleteReplicas)
         members["parked_queues"] = parkedQueues
         members["zone_critical_queues"] = zoneCriticalQueues
@@ -225,7 +210,7 @@ package struct ClusterReport: Sendable {
             "shovels": .integer(Int64(failedShovels)),
             "federation_links": .integer(Int64(failedFederationLinks)),
         ]
-        members["configuration_faults"] = overview["configuration_faults"]
+        members["configuration_faults"] = answers.overview["configuration_faults"]
         if let paging = page.paging {
             members["page"] = .integer(Int64(paging.number))
             members["page_count"] = .integer(Int64(paging.pages(for: leaders.count)))

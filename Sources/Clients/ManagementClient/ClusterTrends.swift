@@ -8,12 +8,11 @@ enum ClusterTrends {
     static var query: String { Sparkline.query("lengths", step: step) + "&" + Sparkline.query("msg_rates", step: step) }
 
     /// Nil where the node keeps no history, or while it is too short to give a rate.
-    static func table(_ overview: JSON) -> TextTable? {
-        let statistics = overview["message_stats"]
+    static func table(_ overview: ClusterOverview) -> TextTable? {
         let rows: [(String, Sparkline?)] = [
-            ("messages", Sparkline(overview["queue_totals"]?["messages_details"], step: step)),
-            ("in/s", Sparkline(statistics?["publish_details"], step: step, isCounter: true)),
-            ("out/s", Sparkline(statistics?["deliver_get_details"], step: step, isCounter: true)),
+            ("messages", Sparkline(overview.queue_totals?["messages_details"], step: step)),
+            ("in/s", Sparkline(overview.message_stats?["publish_details"], step: step, isCounter: true)),
+            ("out/s", Sparkline(overview.message_stats?["deliver_get_details"], step: step, isCounter: true)),
         ]
         guard rows.contains(where: { ($0.1?.values ?? []).compactMap(\.self).count > 1 }) else { return nil }
         var table = TextTable(["", "last \(Sparkline.age / 60) min", "highest"])

@@ -85,11 +85,10 @@ package struct DiagnosticReport: Sendable {
         let items = answer.array ?? []
         switch name {
         case "nodes":
-            for node in items {
-                var known = nodes[node.nodeName] ?? [:]
+            for item in items {
+                let node = NodeStatus(json: item)
                 // Only a node that has answered has an uptime.
-                if node["uptime"] != nil { known["status"] = node }
-                nodes[node.nodeName] = known
+                nodes[node.name, default: [:]].merge(node.uptime == nil ? [:] : ["status": item]) { $1 }
             }
             return .array(items.map { $0.keeping(["name", "running", "management_address", "peer_address"]) })
         case "timeline":

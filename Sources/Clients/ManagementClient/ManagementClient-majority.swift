@@ -60,13 +60,13 @@ extension ManagementClient {
     /// Nil if the node does not answer.
     private func reachability(of address: NodeAddress) async -> NodeReachability? {
         do throws(ManagementFailure) {
-            let nodes = try await get(["nodes"], at: address, within: Self.surveyTimeout).array ?? []
+            let listed = try await get(["nodes"], at: address, within: Self.surveyTimeout).array ?? []
+            let nodes = listed.map(NodeStatus.init(json:))
             // The overview is expensive, and the node's name only matters if it has lost peers.
-            var observer = ""
-            if !nodes.allSatisfy(\.isRunning) {
-                observer = try await get(["overview"], at: address, within: Self.surveyTimeout)["node"]?.string ?? ""
-            }
-            let view = ClusterView(observer: observer, nodes: nodes)
+            let overview =
+                nodes.allSatisfy(\.running)
+                ? .null : try await get(["overview"], at: address, within: Self.surveyTimeout)
+            let view = ClusterView(observer: ClusterOverview(json: overview).node ?? "", nodes: nodes)
             return NodeReachability(
                 address: address, isInMajority: view.isInMajority, reach: view.answeringCount,
                 caveat: view.caveat.map { $0 + "." })

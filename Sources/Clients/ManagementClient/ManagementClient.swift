@@ -327,13 +327,17 @@ package actor ManagementClient {
     }
 
     /// The ports on which the node that is asked should listen, ascending.
-    package func listenerPorts() async throws(ManagementFailure) -> [Int64] {
-        let overview = try await get(["overview"])
-        var ports: Set<Int64> = []
-        for listener in overview["listeners"]?.array ?? [] where listener["node"] == overview["node"] {
-            if case .integer(let port)? = listener["port"] { ports.insert(port) }
-        }
-        return ports.sorted()
+    package func listenerPorts() async throws(ManagementFailure) -> [Int] {
+        let overview = try await overview()
+        return Set((overview.listeners ?? []).filter { $0.node == overview.node ?? "" }.map(\.port)).sorted()
+    }
+
+    package func overview() async throws(ManagementFailure) -> ClusterOverview {
+        ClusterOverview(json: try await get(["overview"]))
+    }
+
+    package func listNodes() async throws(ManagementFailure) -> [NodeStatus] {
+        (try await get(["nodes"]).array ?? []).map(NodeStatus.init(json:))
     }
 
     static func decode(_ bytes: [UInt8]) throws(ManagementFailure) -> JSON {

@@ -5,9 +5,8 @@ import Primitives
 package struct NodeNames: Sendable {
     private var short: [String: String] = [:]
 
-    /// - Parameter nodes: the answer to `/api/nodes`.
-    package init(_ nodes: [JSON]) {
-        for name in nodes.map(\.nodeName) { short[name] = String(name.prefix { $0 != "@" }) }
+    package init(_ nodes: [NodeStatus]) {
+        for name in nodes.map(\.name) { short[name] = String(name.prefix { $0 != "@" }) }
         if Set(short.values).count < short.count { short = [:] }
     }
 

@@ -7,22 +7,22 @@ enum NodeState: Hashable {
     case unreachable
     case drained
     /// It lost its data directory, and has restored its replicas of `whole` queues so far.
-    case rejoining(whole: Int64, of: Int64)
+    case rejoining(whole: Int?, of: Int?)
     /// It has no connection to some other running node.
     case unlinked
     /// It cannot serve for another reason, which is in `not_ready`.
     case unready
 
-    init(_ node: JSON) {
-        guard node.isRunning else { self = .down; return }
-        if node["being_drained"]?.bool == true {
+    init(_ node: NodeStatus) {
+        guard node.running else { self = .down; return }
+        if node.being_drained == true {
             self = .drained
-        } else if let progress = node["rejoining"], progress != .null {
-            self = .rejoining(whole: progress["whole"]?.integer ?? 0, of: progress["queues"]?.integer ?? 0)
-        } else if node["not_linked"]?.array?.isEmpty == false {
+        } else if let progress = node.rejoining {
+            self = .rejoining(whole: progress.whole, of: progress.queues)
+        } else if node.not_linked?.isEmpty == false {
             self = .unlinked
         } else {
-            self = node["not_ready"]?.string == nil && node["state"]?.string != "starting" ? .up : .unready
+            self = node.not_ready == nil && node.state != "starting" ? .up : .unready
         }
     }
 
@@ -32,7 +32,7 @@ enum NodeState: Hashable {
         case .down: "down"
         case .unreachable: "unreachable"
         case .drained: "drained"
-        case .rejoining(let whole, let queues): "rejoining \(whole)/\(queues)"
+        case .rejoining(let whole, let queues): "rejoining \(whole.inline)/\(queues.inline)"
         case .unlinked: "link down"
         case .unready: "not ready"
         }

@@ -19,8 +19,3 @@ package enum ParkedMessages {
         return "\(subject) parked: \(places.joined(separator: ", ")). \(advice)"
     }
 }
-
-extension JSON {
-    /// The number of dead letters that a queue of `/api/queues` holds.
-    package var parkedMessages: Int64 { self["messages_dlx"]?.integer ?? 0 }
-}

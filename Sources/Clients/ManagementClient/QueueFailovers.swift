@@ -39,7 +39,7 @@ package struct QueueFailovers: Sendable {
 
     private static func withShortNames(_ timeline: FailoverTimeline) -> FailoverTimeline {
         let nodes = timeline.lanes.map(\.node).sorted { $0.count > $1.count }
-        let names = NodeNames(nodes.map { ["name": .string($0)] })
+        let names = NodeNames(nodes.map { NodeStatus(json: ["name": .string($0)]) })
         var short = timeline
         short.old_leader = names[timeline.old_leader]
         short.new_leader = names[timeline.new_leader]

@@ -8,20 +8,11 @@ struct QueueLeaders: Sendable {
     /// Replicated queues without a leader that runs.
     let leaderless: [String]
 
-    /// - Parameters: the API's whole lists.
-    init(queues: [JSON], nodes: [JSON]) {
-        let running = Set(nodes.filter { $0["running"]?.bool == true }.compactMap { $0["name"]?.string })
-        var leads: [String: Int] = [:]
-        var leaderless: [String] = []
-        for queue in queues {
-            let leader = queue["leader"]?.string
-            if let leader { leads[leader, default: 0] += 1 }
-            let isLed = leader.map { running.contains($0) } ?? false
-            if !isLed, queue.isReplicatedQueue, let name = queue["name"]?.string { leaderless.append(name) }
-        }
+    init(queues: [QueueSummary], nodes: [NodeStatus]) {
+        let running = Set(nodes.filter(\.running).map(\.name))
         count = queues.count
-        self.leads = leads
-        self.leaderless = leaderless
+        leads = queues.compactMap(\.leader).reduce(into: [:]) { $0[$1, default: 0] += 1 }
+        leaderless = queues.filter { $0.isReplicated && $0.leader.map(running.contains) != true }.map(\.name)
     }
 
     private init(_ answer: JSON) {
@@ -33,8 +24,8 @@ struct QueueLeaders: Sendable {
     }
 
     /// Asks the API for the sums; a node of an older release for all queues.
-    static func ask(_ client: ManagementClient, nodes: [JSON]) async throws(ManagementFailure) -> QueueLeaders {
+    static func ask(_ client: ManagementClient, nodes: [NodeStatus]) async throws(ManagementFailure) -> Self {
         if let answer = try await client.getIfThere(["warren", "leaders"]) { return QueueLeaders(answer) }
-        return QueueLeaders(queues: try await client.list(["queues"]), nodes: nodes)
+        return QueueLeaders(queues: try await client.list(["queues"]).map(QueueSummary.init(json:)), nodes: nodes)
     }
 }

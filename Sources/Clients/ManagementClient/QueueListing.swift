@@ -7,36 +7,29 @@ package enum QueueListing {
     /// - Parameters:
     ///   - names: how leaders are named; in full by default.
     ///   - width: the sparklines are shortened or left out to fit in this many columns.
-    package static func table(_ queues: [JSON], names: NodeNames = NodeNames([]), width: Int = .max) -> String {
+    package static func table(_ queues: [QueueSummary], names: NodeNames = .init([]), width: Int = .max) -> String {
         // Scripts read the other columns by position, so this one is last, and blank unless it is needed.
-        let parked = queues.contains { $0.parkedMessages > 0 } ? "parked" : ""
+        let parked = queues.contains(where: \.hasParkedMessages) ? "parked" : ""
         var table = TextTable([
             "queue", "vhost", "type", "leader", "online", "ready", "unacked", "consumers", "state", parked,
         ])
         for queue in queues {
-            let members = queue["members"]?.array?.count ?? 0
-            let online = queue["online"]?.array?.count ?? 0
             table.append([
-                queue["name"]?.text ?? "", queue["vhost"]?.text ?? "", queue["type"]?.text ?? "",
-                names[(queue["leader"] ?? queue["node"])?.text ?? ""], members == 0 ? "" : "\(online)/\(members)",
-                queue["messages_ready"]?.text ?? "", queue["messages_unacknowledged"]?.text ?? "",
-                queue["consumers"]?.text ?? "", queue.isPausedQueue ? "paused" : queue["state"]?.text ?? "",
-                queue.parkedMessages > 0 ? "\(queue.parkedMessages)" : "",
+                queue.name, queue.vhost, queue.type, names[queue.leader ?? queue.node ?? ""], queue.onlineCell,
+                queue.messages_ready.cell, queue.messages_unacknowledged.cell, queue.consumers.cell,
+                queue.isPaused ? "paused" : queue.state, queue.hasParkedMessages ? queue.messages_dlx.cell : "",
             ])
         }
         return QueuePage.addingTrends(of: queues, to: table, width: width).joined(separator: "\n")
     }
 
     /// A queue's messages by state, as in `3 ready, 1 parked`; nil if it has none.
-    package static func contents(of queue: JSON) -> String? {
+    package static func contents(of queue: QueueSummary) -> String? {
         let states = [
-            ("messages_ready", "ready"), ("messages_delayed", "delayed"),
-            ("messages_unacknowledged", "unacknowledged"), ("messages_dlx", "parked"),
+            (queue.messages_ready, "ready"), (queue.messages_delayed, "delayed"),
+            (queue.messages_unacknowledged, "unacknowledged"), (queue.messages_dlx, "parked"),
         ]
-        let parts = states.compactMap { member, state -> String? in
-            guard let count = queue[member]?.integer, count > 0 else { return nil }
-            return "\(count) \(state)"
-        }
+        let parts = states.filter { $0.0 ?? 0 > 0 }.map { "\($0.cell) \($1)" }
         return parts.isEmpty ? nil : parts.joined(separator: ", ")
     }
 
@@ -49,11 +42,16 @@ package enum QueueListing {
     }
 }
 
-extension JSON {
-    /// Whether a queue is paused. An outage matters more, and hides the pause.
-    var isPausedQueue: Bool { self["paused"]?.bool == true && self["state"]?.string == "running" }
+extension QueueSummary {
+    /// An outage matters more than a pause, and hides it.
+    var isPaused: Bool { paused && state == "running" }
+    /// Exclusive and auto-delete queues live on one node, whatever their type.
+    var isReplicated: Bool { !exclusive && !auto_delete }
+    package var hasParkedMessages: Bool { messages_dlx ?? 0 > 0 }
 
-    /// Whether a queue, as the API lists it, has members on several nodes, whatever its type: exclusive and auto-delete
-    /// ones go with their node.
-    var isReplicatedQueue: Bool { self["exclusive"]?.bool != true && self["auto_delete"]?.bool != true }
+    /// How many of the members are online, as in `2/3`; blank if either number is unknown.
+    var onlineCell: String {
+        guard let online, let members, !members.isEmpty else { return "" }
+        return "\(online.count)/\(members.count)"
+    }
 }

@@ -39,12 +39,15 @@ package struct QueuePage: Sendable {
     /// Seconds per character of a queue's sparkline.
     static let step = 30
 
-    let queues: [JSON]
+    /// The queues as the node sent them.
+    let json: [JSON]
+    let queues: [QueueSummary]
     /// Which page it is; nil for all queues at once.
     let paging: Paging?
 
     package init(_ queues: [JSON], paging: Paging? = nil) {
-        self.queues = queues
+        json = queues
+        self.queues = queues.map(QueueSummary.init(json:))
         self.paging = paging
     }
 
@@ -66,9 +69,9 @@ package struct QueuePage: Sendable {
 
     /// The lines of a table of `queues`, each followed by a sparkline of the queue's length. The sparklines cover as
     /// many whole minutes as fit in `width`, and are left out if the node keeps no history.
-    static func addingTrends(of queues: [JSON], to table: TextTable, width: Int) -> [String] {
+    static func addingTrends(of queues: [QueueSummary], to table: TextTable, width: Int) -> [String] {
         let lines = table.text.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
-        let courses = queues.map { Sparkline($0["messages_details"], step: step) }
+        let courses = queues.map { Sparkline($0.messages_details, step: step) }
         let start = (lines.map(\.count).max() ?? 0) + 2
         let minute = 60 / step
         let columns = min(Sparkline.age / step, (width - start) / minute * minute)

@@ -9,7 +9,7 @@ package struct RecoveryListing: Sendable {
 
     /// Asks the API about the node that answers.
     package init(_ client: ManagementClient) async throws(ManagementFailure) {
-        let node = try await client.get(["overview"])["node"]?.string ?? ""
+        let node = try await client.overview().node ?? ""
         json = try await client.get(["nodes", node, "recovery"])
     }
 

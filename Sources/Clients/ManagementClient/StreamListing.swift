@@ -3,28 +3,25 @@ package import ManagementFormat
 /// Streams and their messages as `warren stream` prints them.
 package enum StreamListing {
     /// A row for each stream of `/api/queues`.
-    package static func table(_ streams: [JSON], _ clock: LocalClock) -> String {
+    package static func table(_ streams: [QueueSummary], _ clock: LocalClock) -> String {
         var table = TextTable([
             "stream", "vhost", "leader", "online", "messages", "first_offset", "oldest", "disk_bytes", "consumers",
             "max_lag", "state",
         ])
         for stream in streams {
-            func text(_ member: String) -> String { stream[member]?.text ?? "" }
-            func count(_ member: String) -> Int { stream[member]?.array?.count ?? 0 }
             table.append([
-                text("name"), text("vhost"), text("leader"), "\(count("online"))/\(count("members"))", text("messages"),
-                text("first_offset"), stream["first_timestamp"]?.integer.map(clock.text) ?? "", text("disk_bytes"),
-                text("consumers"), text("max_offset_lag"), state(of: stream),
+                stream.name, stream.vhost, stream.leader ?? "", stream.onlineCell, stream.messages.cell,
+                stream.first_offset.cell, stream.first_timestamp.map { clock.text(Int64(clamping: $0)) } ?? "",
+                stream.disk_bytes.cell, stream.consumers.cell, stream.max_offset_lag.cell, state(of: stream),
             ])
         }
         return table.text
     }
 
-    private static func state(of stream: JSON) -> String {
-        let state = stream["state"]?.text ?? ""
-        guard case .object(let missing)? = stream["missing_messages"] else { return state }
-        let note = "messages missing on \(missing.count) of \(stream["members"]?.array?.count ?? 0) replicas"
-        return state == "running" ? note : "\(state), \(note)"
+    private static func state(of stream: QueueSummary) -> String {
+        guard let missing = stream.missing_messages else { return stream.state }
+        let note = "messages missing on \(missing.count) of \((stream.members?.count).inline) replicas"
+        return stream.state == "running" ? note : "\(stream.state), \(note)"
     }
 
     /// One message on one line: its offset, time, routing key and body.

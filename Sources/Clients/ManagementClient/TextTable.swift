@@ -31,6 +31,13 @@ package struct TextTable: Sendable {
     }
 }
 
+extension Optional where Wrapped: BinaryInteger {
+    /// The number as a table cell, which is blank if the number is unknown.
+    var cell: String { map { "\($0)" } ?? "" }
+    /// The number within other text, which is a question mark if the number is unknown.
+    var inline: String { map { "\($0)" } ?? "?" }
+}
+
 extension String {
     /// With spaces in place of control characters: clients choose names, and must not steer an operator's terminal.
     package var printable: String {

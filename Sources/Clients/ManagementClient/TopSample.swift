@@ -2,21 +2,14 @@ package import ManagementFormat
 
 /// What `warren top` learns of a cluster at one moment.
 package struct TopSample: Sendable {
-    let overview: JSON
-    let nodes: [JSON]
-    /// Of all queues, whichever are shown.
-    let leaders: QueueLeaders
-    let page: QueuePage
+    let report: ClusterReport
     /// Seconds on a clock that only goes forward.
     let time: Double
 
     /// - Parameters: the API's answers at `overview`, `nodes` and `queues`; the queues that are shown, all unless told;
     ///   seconds on a clock that only goes forward.
     package init(overview: JSON, nodes: [JSON], queues: [JSON], page: QueuePage? = nil, time: Double) {
-        self.overview = overview
-        self.nodes = nodes
-        leaders = QueueLeaders(queues: queues, nodes: nodes)
-        self.page = page ?? QueuePage(queues)
+        report = ClusterReport(overview: overview, nodes: nodes, queues: queues, page: page)
         self.time = time
     }
 
@@ -24,63 +17,53 @@ package struct TopSample: Sendable {
     package init(
         _ client: ManagementClient, _ wish: QueuePage.Paging?, clock: ContinuousClock.Instant
     ) async throws(ManagementFailure) {
-        let extent = wish.map { ClusterReport.Extent.page($0) } ?? .allQueues
-        let report = try await ClusterReport(client, showing: extent)
-        overview = report.overview
-        nodes = report.nodes
-        leaders = report.leaders
-        page = report.page
-        let age = clock.duration(to: .now).components
-        time = Double(age.seconds) + Double(age.attoseconds) / 1e18
+        report = try await ClusterReport(client, showing: wish.map { .page($0) } ?? .allQueues)
+        time = clock.duration(to: .now) / .seconds(1)
     }
-
-    /// The node that was asked: only counters of the same one can be compared.
-    var node: JSON? { overview["node"] }
-
-    var view: ClusterView { ClusterView(observer: node?.string ?? "", nodes: nodes) }
 }
 
-/// How much a counter grew in a second, from one sample to the next.
+/// The growth of counters per second, from one sample to the next.
 struct TopRates {
-    /// By the counters' names.
-    private var counters: [String: Double] = [:]
-    private var earlier: [String: Double] = [:]
-    private var seconds = 0.0
-    private var time = 0.0
-    private var node: JSON?
-
-    mutating func record(_ sample: TopSample) {
-        earlier = sample.node == node ? counters : [:]
-        seconds = sample.time - time
-        time = sample.time
-        node = sample.node
-        counters = [:]
-        for queue in sample.page.queues {
-            for name in ["publish", "deliver_get"] { note(queue["message_stats"]?[name], TopRates.key(queue, name)) }
-        }
-        for link in sample.nodes.flatMap({ $0["cluster_links"]?.array ?? [] }) {
-            for name in ["recv_bytes", "send_bytes"] { note(link[name], TopRates.key(link, name)) }
-        }
+    /// One direction of a queue's messages or of a peer link's bytes.
+    enum Counter: Hashable {
+        case messages(String, queue: String, vhost: String)
+        case received(from: String)
+        case sent(to: String)
     }
 
-    private mutating func note(_ value: JSON?, _ key: String) {
-        if let value = value?.integer { counters[key] = Double(value) }
+    private var counters: [Counter: Double] = [:]
+    private var earlier: [Counter: Double] = [:]
+    private var seconds = 0.0
+    private var time = 0.0
+    /// The node that was asked. The counters of different nodes cannot be compared.
+    private var node: String?
+
+    mutating func record(_ sample: TopSample) {
+        earlier = sample.report.overview.node == node ? counters : [:]
+        seconds = sample.time - time
+        time = sample.time
+        node = sample.report.overview.node
+        counters = [:]
+        for queue in sample.report.page.queues {
+            for name in ["publish", "deliver_get"] {
+                counters[.messages(name, queue: queue.name, vhost: queue.vhost)] = queue.message_stats?[name]?.double
+            }
+        }
+        for link in sample.report.nodes.flatMap({ $0.cluster_links ?? [] }) {
+            if let bytes = link.recv_bytes { counters[.received(from: link.name)] = Double(bytes) }
+            if let bytes = link.send_bytes { counters[.sent(to: link.name)] = Double(bytes) }
+        }
     }
 
     /// Nil until two samples have the counter, and after a counter reset.
-    func rate(_ object: JSON, _ name: String) -> Double? {
-        let key = TopRates.key(object, name)
-        guard let now = counters[key], let before = earlier[key], now >= before, seconds > 0 else { return nil }
+    func rate(of counter: Counter) -> Double? {
+        guard let now = counters[counter], let before = earlier[counter], now >= before, seconds > 0 else { return nil }
         return (now - before) / seconds
     }
 
-    /// The message rate. It uses the node's own rate for a queue that is new on the page, and for the overview, whose
-    /// counters jump when a node has missed a sample.
-    func messages(_ object: JSON, _ name: String) -> Double? {
-        rate(object, name) ?? object["message_stats"]?[name + "_details"]?["rate"]?.double
-    }
-
-    private static func key(_ object: JSON, _ name: String) -> String {
-        "\(name)\0\(object["vhost"]?.text ?? "")\0\(object["name"]?.text ?? "")"
+    /// The message rate. It uses the node's own rate for a queue that is new on the page.
+    func messages(_ queue: QueueSummary, _ name: String) -> Double? {
+        rate(of: .messages(name, queue: queue.name, vhost: queue.vhost))
+            ?? queue.message_stats?[name + "_details"]?["rate"]?.double
     }
 }

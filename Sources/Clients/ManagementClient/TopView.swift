@@ -25,7 +25,7 @@ package struct TopView: Sendable {
     package var lastError: String?
     /// The page that the user wants, from 1; there may be fewer.
     private var page: Int
-    private var sample: TopSample?
+    private var report: ClusterReport?
     private var rates = TopRates()
 
     package init(order: Order = .rate, page: Int = 1) {
@@ -35,7 +35,7 @@ package struct TopView: Sendable {
 
     package mutating func update(_ sample: TopSample) {
         rates.record(sample)
-        self.sample = sample
+        report = sample.report
         lastError = nil
     }
 
@@ -44,10 +44,10 @@ package struct TopView: Sendable {
     /// - Parameter keys: what can be typed; the last line, nil for none.
     package func lines(width: Int, height: Int, keys: String? = nil) -> [Line] {
         let last = [lastError ?? keys].compactMap { $0 }.map { Line(text: $0) }
-        guard let sample else { return fit(last.isEmpty ? [Line(text: "")] : last, width, height) }
-        let top = head(sample, height: height)
+        guard let report else { return fit(last.isEmpty ? [Line(text: "")] : last, width, height) }
+        let top = head(report, height: height)
         let freeRows = max(0, height - top.count - last.count)
-        let rows = fit(queues(sample, width: width, height: freeRows), width, freeRows)
+        let rows = fit(queues(report, width: width, height: freeRows), width, freeRows)
         return fit(top, width, height - last.count) + rows + fit(last, width, height)
     }
 
@@ -55,11 +55,11 @@ package struct TopView: Sendable {
     private static let minimumRows = 8
 
     /// The lines above the queue table.
-    private func head(_ sample: TopSample, height: Int) -> [Line] {
+    private func head(_ report: ClusterReport, height: Int) -> [Line] {
         let blank = [Line(text: "")]
-        let caveat: [Line] = sample.view.caveat.map { [Line(text: $0 + ".")] } ?? []
-        let lines: [Line] = [Line(text: title(sample))] + caveat + blank + nodes(sample) + blank
-        guard let table = ClusterTrends.table(sample.overview) else { return lines }
+        let caveat: [Line] = report.caveat.map { [Line(text: $0)] } ?? []
+        let lines: [Line] = [Line(text: title(report))] + caveat + blank + nodes(report) + blank
+        guard let table = ClusterTrends.table(report.overview) else { return lines }
         let longer: [Line] = lines + TopView.lines(table) + blank
         return height - longer.count >= TopView.minimumRows ? longer : lines
     }
@@ -68,32 +68,30 @@ package struct TopView: Sendable {
         lines.prefix(max(0, height)).map { Line(text: String($0.text.prefix(max(0, width))), isHeading: $0.isHeading) }
     }
 
-    private func title(_ sample: TopSample) -> String {
-        let totals = sample.overview["object_totals"]
-        let counts = [
-            (sample.nodes.count, "node"), (sample.leaders.count, "queue"),
-            (Int(totals?["connections"]?.integer ?? 0), "connection"),
-        ].map { "\($0) \($1)\($0 == 1 ? "" : "s")" }
-        return "\(sample.overview["cluster_name"]?.text ?? "") as \(sample.node?.text ?? "") sees it: "
-            + "\(counts.joined(separator: ", ")), in \(total(sample, "publish")), "
-            + "out \(total(sample, "deliver_get")) messages/s"
-    }
-
-    private func total(_ sample: TopSample, _ name: String) -> String {
-        TopView.count(rates.messages(sample.overview, name) ?? 0)
+    private func title(_ report: ClusterReport) -> String {
+        let overview = report.overview
+        let counts: [(Int?, String)] = [
+            (report.nodes.count, "node"), (report.leaders.count, "queue"),
+            (overview.object_totals.connections, "connection"),
+        ]
+        let phrases = counts.map { "\($0.inline) \($1)\($0 == 1 ? "" : "s")" }.joined(separator: ", ")
+        // The node's own rates are shown, because the overview's counters jump when a node has missed a sample.
+        func rate(_ name: String) -> String { overview.message_stats?[name]?["rate"]?.double.map(Self.count) ?? "?" }
+        return "\(overview.cluster_name) as \(report.view.observer) sees it: \(phrases), "
+            + "in \(rate("publish_details")), out \(rate("deliver_get_details")) messages/s"
     }
 
     // MARK: Pages
 
     /// What the node is asked for: the queues that fit a screen of this height, between their heading and the keys.
     package func pageRequest(height: Int) -> QueuePage.Paging {
-        let above = sample.map { head($0, height: height).count } ?? 0
+        let above = report.map { head($0, height: height).count } ?? 0
         var pageRequest = QueuePage.Paging(number: page, size: height - above - 2, order: order)
-        if let sample { pageRequest.number = min(pageRequest.number, pageRequest.pages(for: sample.leaders.count)) }
+        if let report { pageRequest.number = min(pageRequest.number, pageRequest.pages(for: report.leaders.count)) }
         return pageRequest
     }
 
-    private func pages(height: Int) -> Int { pageRequest(height: height).pages(for: sample?.leaders.count ?? 0) }
+    private func pages(height: Int) -> Int { pageRequest(height: height).pages(for: report?.leaders.count ?? 0) }
 
     package mutating func handle(_ command: TopKeys.Command, height: Int) {
         let number = pageRequest(height: height).number
@@ -119,78 +117,60 @@ package struct TopView: Sendable {
 
     // MARK: Nodes
 
-    private func nodes(_ sample: TopSample) -> [Line] {
-        let links = sample.nodes.flatMap { $0["cluster_links"]?.array ?? [] }
+    private func nodes(_ report: ClusterReport) -> [Line] {
         var table = TextTable([
             "state", "leads".right(7), "memory".right(9), "disk free".right(9), "link in/s".right(9),
             "link out/s".right(10), "node",
         ])
-        for node in sample.nodes {
-            let link = links.first { $0["name"] == node["name"] }
-            func flow(_ name: String) -> String { link.flatMap { rates.rate($0, name) }.map(TopView.bytes) ?? "" }
+        for node in report.nodes {
+            func flow(_ counter: TopRates.Counter) -> String { rates.rate(of: counter).map(TopView.bytes) ?? "" }
+            func size(_ bytes: UInt64?) -> String { bytes.map { TopView.bytes(Double($0)) } ?? "" }
             table.append([
-                sample.view.state(of: node).text,
-                "\(sample.leaders.leads[node["name"]?.text ?? ""] ?? 0)".right(7),
-                TopView.bytes(node["mem_used"]).right(9), TopView.bytes(node["disk_free"]).right(9),
-                flow("recv_bytes").right(9), flow("send_bytes").right(10),
-                (node["name"]?.text ?? "") + TopView.alarms(node),
+                report.view.state(of: node).text, "\(report.leaders.leads[node.name] ?? 0)".right(7),
+                size(node.mem_used).right(9), size(node.disk_free).right(9), flow(.received(from: node.name)).right(9),
+                flow(.sent(to: node.name)).right(10), node.name + node.alarms.map { "  \($0) alarm" }.joined(),
             ])
         }
         return TopView.lines(table)
     }
 
-    private static func alarms(_ node: JSON) -> String {
-        ClusterReport.alarms(node).map { "  \($0) alarm" }.joined()
-    }
-
     // MARK: Queues
 
-    private struct Row {
-        var queue: JSON
-        var input: Double?
-        var output: Double?
-        /// The most first.
-        var rank: Double
-        var name: String
-    }
+    private typealias Row = (queue: QueueSummary, input: Double?, output: Double?, rank: Double)
 
     /// The node has chosen the page by its own rates; within it, the order is that of the figures that are shown.
-    private func rows(_ sample: TopSample) -> [Row] {
-        var rows = sample.page.queues.map { queue in
+    private func rows(_ report: ClusterReport) -> [Row] {
+        let rows = report.page.queues.map { queue -> Row in
             let input = rates.messages(queue, "publish")
             let output = rates.messages(queue, "deliver_get")
             let rank: Double =
                 switch order {
                 case .rate: (input ?? 0) + (output ?? 0)
-                case .ready: Double(queue["messages_ready"]?.integer ?? 0)
-                case .unacked: Double(queue["messages_unacknowledged"]?.integer ?? 0)
+                case .ready: Double(queue.messages_ready ?? 0)
+                case .unacked: Double(queue.messages_unacknowledged ?? 0)
                 case .name: 0
                 }
-            return Row(queue: queue, input: input, output: output, rank: rank, name: queue["name"]?.text ?? "")
+            return (queue, input, output, rank)
         }
-        rows.sort {
-            ($1.rank, $0.name, $0.queue["vhost"]?.text ?? "") < ($0.rank, $1.name, $1.queue["vhost"]?.text ?? "")
-        }
-        return rows
+        return rows.sorted { ($1.rank, $0.queue.name, $0.queue.vhost) < ($0.rank, $1.queue.name, $1.queue.vhost) }
     }
 
-    private func queues(_ sample: TopSample, width: Int, height: Int) -> [Line] {
-        let shown = rows(sample).prefix(max(0, height - 1))
+    private func queues(_ report: ClusterReport, width: Int, height: Int) -> [Line] {
+        let shown = rows(report).prefix(max(0, height - 1))
         var table = TextTable([
             "ready".right(9), "unacked".right(9), "in/s".right(8), "out/s".right(8), "leader", "queue",
         ])
         // A page needs short names to fit in 80 columns.
-        let names = NodeNames(sample.page.paging == nil ? [] : sample.nodes)
+        let names = NodeNames(report.page.paging == nil ? [] : report.nodes)
         for row in shown {
-            let leader = row.queue["leader"]?.string.map { names[$0] }
-            let vhost = row.queue["vhost"]?.text ?? "/"
-            var remarks = row.queue.isPausedQueue ? "  (paused)" : ""
-            if row.queue.parkedMessages > 0 { remarks += "  (\(row.queue.parkedMessages) parked)" }
+            let queue = row.queue
+            var remarks = ["/", ""].contains(queue.vhost) ? "" : "  in \(queue.vhost)"
+            if queue.isPaused { remarks += "  (paused)" }
+            if queue.hasParkedMessages { remarks += "  (\(queue.messages_dlx.inline) parked)" }
             table.append([
-                (row.queue["messages_ready"]?.text ?? "").right(9),
-                (row.queue["messages_unacknowledged"]?.text ?? "").right(9),
+                queue.messages_ready.cell.right(9), queue.messages_unacknowledged.cell.right(9),
                 (row.input.map(TopView.count) ?? "").right(8), (row.output.map(TopView.count) ?? "").right(8),
-                leader ?? "none", row.name + (vhost == "/" ? "" : "  in \(vhost)") + remarks,
+                queue.leader.map { names[$0] } ?? "none", queue.name + remarks,
             ])
         }
         return QueuePage.addingTrends(of: shown.map(\.queue), to: table, width: width).enumerated().map {
@@ -211,8 +191,6 @@ package struct TopView: Sendable {
         let whole = Int64(number.rounded())
         return whole < 100_000 ? "\(whole)" : "\(whole / 1_000)k"
     }
-
-    private static func bytes(_ value: JSON?) -> String { value?.integer.map { bytes(Double($0)) } ?? "" }
 
     /// Bytes in the largest unit that leaves a number of at least 1, with a digit behind the point below 10.
     static func bytes(_ number: Double) -> String {

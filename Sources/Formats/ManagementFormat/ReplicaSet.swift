@@ -1,5 +1,5 @@
 /// The replicas of a Raft group by node name, as the API reports them.
-package struct ReplicaSet: Codable, Hashable, Sendable {
+package struct ReplicaSet: Hashable, Sendable {
     /// The nodes that should have a replica.
     package var members: [String]
     /// The replicas that are not known to have the data yet; nil if there are none.
@@ -11,12 +11,6 @@ package struct ReplicaSet: Codable, Hashable, Sendable {
         self.members = members
         self.joining = joining.isEmpty ? nil : joining
         self.leaving = leaving.isEmpty ? nil : leaving
-    }
-
-    /// Reads the replicas of a queue or an MQTT store.
-    package init(_ group: JSON) {
-        func names(_ key: String) -> [String] { (group[key]?.array ?? []).compactMap(\.string) }
-        self.init(members: names("members"), joining: names("joining"), leaving: names("leaving"))
     }
 
     /// The number of further failures that the group survives at every step of its current change. The voters are at

@@ -17,31 +17,42 @@ struct Overview {
     /// The version of RabbitMQ whose behaviour clients may expect.
     static let rabbitMQVersion = "4.3.0"
 
+    /// One object with the members of both its parts.
     private struct Totals: ResponseEncodable {
+        var summary = ClusterOverview()
+        var details: Details
+
+        init(_ broker: NodeBroker, vhosts: [String], for principal: Principal) {
+            let topology = broker.topology
+            summary.cluster_name = broker.clusterName
+            summary.object_totals.exchanges = vhosts.reduce(0) { $0 + topology.exchangeCount(vhost: $1) }
+            summary.object_totals.queues = vhosts.reduce(0) { $0 + topology.queueCount(vhost: $1) }
+            summary.unstarted_links = UnstartedLinks(in: topology, for: principal)
+            summary.mqtt_stores = MQTTStoreHealth.all(broker, for: principal)
+            details = Details(
+                default_queue_type: broker.loop?.defaultQueueType(in: "/")?.rawValue ?? "undefined",
+                cluster_tags: topology.clusterTags, node_tags: broker.nodeTags)
+        }
+
+        func encode(to encoder: any Encoder) throws {
+            try summary.encode(to: encoder)
+            try details.encode(to: encoder)
+        }
+    }
+
+    private struct Details: Encodable {
         var management_version = Overview.rabbitMQVersion
         var product_name = "Warren"
         var product_version = Release.version
         var rabbitmq_version = Overview.rabbitMQVersion
-        var cluster_name: String
         var default_queue_type: String
         var exchange_types = ExchangeType.allCases.filter { $0 != .federationUpstream }.map {
             ExchangeKind(name: $0.rawValue, description: $0.summary)
         }
-        var object_totals: Objects
-        var queue_totals: JSON
-        var message_stats: JSON
-        // The fields from `churn_rates` to `contexts` need the `monitoring` or `administrator` tag.
+        // `churn_rates` and `contexts` need the `monitoring` or `administrator` tag.
         var churn_rates: JSON?
-        var node: String?
-        var foreign_nodes: [String]?
-        var listeners: [ListenerView]?
         var contexts: [ContextView]?
         var cluster_tags: JSON
-        var unstarted_links: UnstartedLinks?
-        /// The field is omitted instead of being an empty list.
-        var mqtt_stores: [MQTTStoreHealth]?
-        /// The field is omitted instead of being an empty list.
-        var configuration_faults: [ConfigurationFault]?
         var node_tags: JSON
         // Fixed values of RabbitMQ settings that tools expect.
         var rates_mode = "basic"
@@ -54,14 +65,6 @@ struct Overview {
         var name: String
         var description: String
         var enabled = true
-    }
-
-    private struct Objects: Codable, Sendable {
-        var channels: Int
-        var connections: Int
-        var consumers: Int
-        var exchanges: Int
-        var queues: Int
     }
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
@@ -87,17 +90,13 @@ struct Overview {
         let all = try await view.messagesOfVirtualHosts()
         let held = vhosts.compactMap { all[Bytes($0)] }.reduce(HeldMessages(), +)
         return try await view.read { broker in
-            let topology = broker.topology
-            return Totals(
-                cluster_name: broker.clusterName,
-                default_queue_type: broker.loop?.declarer.defaultQueueType(in: "/")?.rawValue ?? "undefined",
-                object_totals: Objects(
-                    channels: channels, connections: connections, consumers: consumers,
-                    exchanges: vhosts.reduce(0) { $0 + topology.exchangeCount(vhost: $1) },
-                    queues: vhosts.reduce(0) { $0 + topology.queueCount(vhost: $1) }),
-                queue_totals: held.lengths, message_stats: held.messageStatistics, cluster_tags: topology.clusterTags,
-                unstarted_links: UnstartedLinks(in: topology, for: principal),
-                mqtt_stores: MQTTStoreHealth.all(broker, for: principal), node_tags: broker.nodeTags)
+            var totals = Totals(broker, vhosts: vhosts, for: principal)
+            totals.summary.object_totals.channels = channels
+            totals.summary.object_totals.connections = connections
+            totals.summary.object_totals.consumers = consumers
+            totals.summary.queue_totals = held.lengths
+            totals.summary.message_stats = held.messageStatistics
+            return totals
         }
     }
 
@@ -111,23 +110,20 @@ struct Overview {
         return try await view.read { broker in
             let topology = broker.topology
             let node = Nodes.name(of: broker.nodeID, in: topology)
-            return Totals(
-                cluster_name: broker.clusterName,
-                default_queue_type: broker.loop?.declarer.defaultQueueType(in: "/")?.rawValue ?? "undefined",
-                object_totals: Objects(
-                    channels: nodes.reduce(0) { $0 + $1.channels },
-                    connections: nodes.reduce(0) { $0 + $1.connections },
-                    consumers: nodes.reduce(0) { $0 + $1.consumers },
-                    exchanges: topology.virtualHosts.reduce(0) { $0 + topology.exchangeCount(vhost: $1.name) },
-                    queues: topology.virtualHosts.reduce(0) { $0 + topology.queueCount(vhost: $1.name) }),
-                queue_totals: held.lengths, message_stats: JSON(summing: nodes.flatMap(\.messages)),
-                churn_rates: JSON(summing: nodes.flatMap(\.churn)),
-                node: node, foreign_nodes: foreignNodes,
-                listeners: nodes.flatMap(\.listeners) + own.map { ListenerView(node, $0.protocolName, $0.address) },
-                contexts: topology.nodes.compactMap { ContextView($0) }, cluster_tags: topology.clusterTags,
-                unstarted_links: UnstartedLinks(in: topology, for: principal),
-                mqtt_stores: MQTTStoreHealth.all(broker, for: principal),
-                configuration_faults: faults.isEmpty ? nil : faults, node_tags: broker.nodeTags)
+            var totals = Totals(broker, vhosts: topology.virtualHosts.map(\.name), for: principal)
+            totals.summary.object_totals.channels = nodes.map(\.channels).reduce(0, +)
+            totals.summary.object_totals.connections = nodes.map(\.connections).reduce(0, +)
+            totals.summary.object_totals.consumers = nodes.map(\.consumers).reduce(0, +)
+            totals.summary.queue_totals = held.lengths
+            totals.summary.message_stats = JSON(summing: nodes.flatMap(\.messages))
+            totals.summary.node = node
+            totals.summary.foreign_nodes = foreignNodes
+            let http = own.map { ListenerView(node, $0.protocolName, host: $0.address.host, port: $0.address.port) }
+            totals.summary.listeners = nodes.flatMap(\.listeners) + http
+            totals.summary.configuration_faults = faults.isEmpty ? nil : faults
+            totals.details.churn_rates = JSON(summing: nodes.flatMap(\.churn))
+            totals.details.contexts = topology.nodes.compactMap { ContextView($0) }
+            return totals
         }
     }
 }
@@ -174,24 +170,6 @@ struct ContextView: Codable, Sendable {
         self.node = node.name
         ip = String(node.managementAddress[..<colon]).trimmingCharacters(in: ["[", "]"])
         port = String(node.managementAddress[node.managementAddress.index(after: colon)...])
-    }
-}
-
-/// An address that a node listens on, in RabbitMQ's JSON.
-struct ListenerView: Codable, Sendable {
-    var node: String
-    var `protocol`: String
-    var ip_address: String
-    var port: Int
-    /// Older releases do not report `tls`.
-    var tls: Bool?
-
-    init(_ node: String, _ protocol: String, _ address: ListenAddress) {
-        self.node = node
-        self.protocol = `protocol`
-        ip_address = address.host
-        port = address.port
-        tls = `protocol`.hasSuffix("/ssl") || `protocol`.hasPrefix("https")
     }
 }
 
@@ -265,7 +243,7 @@ struct TotalsRequest: NodeRequest {
                     count("queue_deleted", \.churn.queuesDeleted),
                 ],
                 listeners: (broker.loop?.listeners ?? []).map {
-                    ListenerView(node, $0.kind.protocolName, $0.address)
+                    ListenerView(node, $0.kind.protocolName, host: $0.address.host, port: $0.address.port)
                 }, protocols: protocols, faults: view.faults.list(broker))
         }
     }

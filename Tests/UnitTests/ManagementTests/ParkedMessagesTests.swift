@@ -3,10 +3,9 @@ import ManagementFormat
 import Testing
 
 @Suite struct ParkedMessagesTests {
-    private let plain: JSON = ["name": "a", "state": "running", "messages_dlx": .integer(0)]
-    private let parking: JSON = [
-        "name": "b", "state": "running", "messages_delayed": .integer(2), "messages_dlx": .integer(3),
-    ]
+    private let plain = QueueSummary(json: ["name": "a", "state": "running", "messages_dlx": .integer(0)])
+    private let parking = QueueSummary(
+        json: ["name": "b", "state": "running", "messages_delayed": .integer(2), "messages_dlx": .integer(3)])
 
     @Test func parkedColumnDoesNotChangeOtherRows() {
         let before = QueueListing.table([plain]).split(separator: "\n")

@@ -1,5 +1,6 @@
 import Foundation
 import Management
+import ManagementFormat
 import Primitives
 import Replication
 import Testing
@@ -37,9 +38,7 @@ import Testing
 
     /// A node with links to `others`. Nil means that the node did not respond.
     private func node(_ name: String, running: Bool = true, linkedWith others: [String]?) throws -> NodeStatus {
-        var node = NodeStatus(
-            name: name, running: running, cluster_leader: false, client_address: "", management_address: "",
-            peer_address: "")
+        var node = NodeStatus(json: ["name": .string(name), "running": .bool(running)])
         node.cluster_links = try others?.map { other in
             let counters = #""recv_bytes":0,"send_bytes":0,"pending_bytes":0,"silence_microseconds":0"#
             return try JSONDecoder().decode(PeerLinkView.self, from: Data(#"{"name":"\#(other)",\#(counters)}"#.utf8))
@@ -79,7 +78,8 @@ import Testing
              "product_version":"0.1.0","cluster_links":[]}
             """#
         let own = try JSONDecoder().decode(NodeOwnFigures.self, from: Data(text.utf8))
-        #expect(own.id == nil && own.not_ready == nil && own.rejoining == nil && own.set_aside == nil)
+        #expect(own.header.id == nil && own.process.uptime == 5)
+        #expect(own.process.not_ready == nil && own.process.rejoining == nil && own.process.set_aside == nil)
     }
 
     @Test func findsSetAsideDirectories() throws {

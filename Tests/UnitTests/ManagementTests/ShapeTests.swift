@@ -3,6 +3,7 @@ import Foundation
 import Gateway
 import LogStore
 import Management
+import ManagementFormat
 import NodeTypes
 import PeerLink
 import Primitives
@@ -284,10 +285,10 @@ import Topology
             #""leaderless_groups":3"#, #""microseconds":0"#, #""next_sequence":2"#, #""node":"n""#)
     }
 
-    @Test func encodesNodes() throws {
-        var node = NodeStatus(
-            name: "a", running: true, cluster_leader: false, client_address: "c", management_address: "m",
-            peer_address: "p")
+    @Test func nodes() throws {
+        var node = NodeStatus()
+        (node.name, node.running) = ("a", true)
+        (node.client_address, node.management_address, node.peer_address) = ("c", "m", "p")
         let plugins =
             #""enabled_plugins":["rabbitmq_consistent_hash_exchange","rabbitmq_delayed_message_exchange","#
             + #""rabbitmq_event_exchange","rabbitmq_federation","rabbitmq_federation_management","#
@@ -316,12 +317,10 @@ import Topology
             #"{"being_drained":false,"cluster_links":[],"id":3,"name":"c","not_ready":"why","os_pid":"1","#
             + #""processors":2,"product_version":"0","rejoining":{"queues":22,"whole":19},"#
             + #""set_aside":["d/set-aside-1"],"sockets_used":0,"uptime":5}"#
-        let statistics = try JSONDecoder().decode(NodeOwnFigures.self, from: Data(own.utf8))
-        #expect(try json(statistics) == own)
-        var node = NodeStatus(
-            name: "c", running: true, cluster_leader: false, client_address: "", management_address: "",
-            peer_address: "")
-        node.show(statistics)
+        let figures = try JSONDecoder().decode(NodeOwnFigures.self, from: Data(own.utf8))
+        #expect(try json(figures) == own)
+        var node = NodeStatus()
+        node.show(figures)
         node.not_linked = ["a"]
         let text = try json(node)
         for member in [

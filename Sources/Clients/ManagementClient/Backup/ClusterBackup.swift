@@ -85,7 +85,7 @@ package struct ClusterBackup: Sendable {
         let hosts = (definitions["vhosts"]?.array ?? []).compactMap { $0["name"]?.string }
         let named = (definitions["queues"]?.array ?? []).compactMap { QualifiedQueue($0) }
         let queues = try await listed(named + hosts.map { QualifiedQueue(vhost: $0, name: QueueRecord.delayQueueName) })
-            .filter(\.isReplicatedQueue)
+            .filter { QueueSummary(json: $0).isReplicated }
         var summary = BackupSummary()
         var nodes = NodeClients(client)
         var pauses = PauseBackup()
@@ -358,12 +358,12 @@ package struct ClusterBackup: Sendable {
             guard let state = try await client.retrying({ try await nodes.leader(of: queue)?.get(queue.path) }) else {
                 continue
             }
+            let held = QueueSummary(json: state)
             if listed.isStreamType {
-                if state["messages"]?.integer != 0 { filledStreams.append(queue) }
-                continue
+                if held.messages != 0 { filledStreams.append(queue) }
+            } else if held.messages != 0 || held.messages_delayed != 0 || held.messages_dlx != 0 {
+                filled.append(queue)
             }
-            let counts = ["messages", "messages_delayed", "messages_dlx"].map { state[$0]?.integer }
-            if !counts.allSatisfy({ $0 == 0 }) { filled.append(queue) }
         }
         guard others.isEmpty && filled.isEmpty && filledStreams.isEmpty else {
             let problems = [

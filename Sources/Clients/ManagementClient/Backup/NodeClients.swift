@@ -22,7 +22,7 @@ struct NodeClients {
         } catch .refused(status: 404, _) {
             return nil
         }
-        guard let leader = state["leader"]?.string else {
+        guard let leader = QueueSummary(json: state).leader else {
             throw .refused(status: 503, reason: "queue '\(queue.name)' has no leader")
         }
         if clients.isEmpty { try await findNodes() }
@@ -33,12 +33,11 @@ struct NodeClients {
     /// Prefers the addresses that the user gave. A node's advertised address may be behind a proxy or use another
     /// protocol.
     private mutating func findNodes() async throws(ManagementFailure) {
-        for node in try await client.get(["nodes"]).array ?? [] {
-            guard let name = node["name"]?.string, let address = node["management_address"]?.string else { continue }
-            clients[name] = await client.client(for: address, silenceLimit: NodeClients.silenceLimit)
+        for node in try await client.listNodes() {
+            clients[node.name] = await client.client(for: node.management_address, silenceLimit: Self.silenceLimit)
         }
         for known in await client.clients(silenceLimit: NodeClients.silenceLimit) {
-            if let name = try? await known.get(["overview"])["node"]?.string { clients[name] = known }
+            if let name = try? await known.overview().node { clients[name] = known }
         }
     }
 }

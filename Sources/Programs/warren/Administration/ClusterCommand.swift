@@ -45,17 +45,17 @@ struct ClusterCommand: AsyncParsableCommand {
         var silenceLimit: Duration { .seconds(max(timeout, 1)) }
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            var nodes: [JSON] = []
+            var nodes: [NodeStatus] = []
             _ = try await Polling.wait(seconds: timeout) { () async throws(ManagementFailure) in
-                nodes = try await client.get(["nodes"]).array ?? []
-                return nodes.contains { $0.isNode(name) && $0["running"]?.bool == true }
+                nodes = try await client.listNodes()
+                return nodes.contains { $0.isNode(name) && $0.running }
             }
             guard let node = nodes.first(where: { $0.isNode(name) }) else {
                 complain("node '\(name)' has not joined the cluster after \(timeout) s; see that node's log")
                 return false
             }
-            let shown = NodeNames(nodes)[node["name"]?.text ?? name]
-            guard node["running"]?.bool == true else {
+            let shown = NodeNames(nodes)[node.name]
+            guard node.running else {
                 complain("\(shown) is a member of the cluster, but is still unreachable after \(timeout) s")
                 return false
             }
@@ -66,8 +66,8 @@ struct ClusterCommand: AsyncParsableCommand {
         }
     }
 
-    static func membership(_ nodes: [JSON]) -> String {
-        let names = NodeNames(nodes).list(nodes.compactMap { $0["name"]?.string })
+    static func membership(_ nodes: [NodeStatus]) -> String {
+        let names = NodeNames(nodes).list(nodes.map(\.name))
         return "The cluster has \(nodes.count) \(nodes.count == 1 ? "node" : "nodes"): \(names)."
     }
 
@@ -136,9 +136,7 @@ enum Polling {
     }
 }
 
-extension JSON {
-    /// Whether this item of `/api/nodes` has the given name or number.
-    func isNode(_ name: String) -> Bool {
-        self["name"]?.string?.isNode(name) ?? false || self["id"]?.integer.map { "\($0)" } == name
-    }
+extension NodeStatus {
+    /// Whether this node has the given name or number.
+    func isNode(_ name: String) -> Bool { listing.name.isNode(name) || listing.id.map { "\($0)" } == name }
 }

@@ -26,12 +26,12 @@ struct ForgetCommand: NodeCommand {
     }
 
     func run(_ asked: ManagementClient) async throws(ManagementFailure) -> Bool {
-        let nodes = try await asked.get(["nodes"]).array ?? []
+        let nodes = try await asked.listNodes()
         guard let node = nodes.first(where: { $0.isNode(name) }) else {
             complain("there is no node '\(name)' in the cluster")
             return false
         }
-        let rest = nodes.filter { $0 != node }
+        let rest = nodes.filter { $0.id != node.id || $0.name != node.name }
         let client = try await staying(asked, without: node, among: rest)
         var attempts = Attempts()
         var progress = MoveWait.Progress()
@@ -50,8 +50,8 @@ struct ForgetCommand: NodeCommand {
             complain("node '\(name)' is still in the cluster after \(wait.timeout) s: \(attempts.reason)\(moves)")
             return false
         }
-        let shown = NodeNames(nodes)[node["name"]?.text ?? name]
-        if try await !awaitEndOfVote(of: node, client) {
+        let shown = NodeNames(nodes)[node.name]
+        if try await !awaitEndOfVote(of: node.id, client) {
             complain("\(shown) still votes on the metadata; if it is running, let it run until it exits")
         }
         if attempts.moved > 0 { print("Reassigned the replicas or the leader of \(plural(attempts.moved, "queue")).") }
@@ -63,13 +63,13 @@ struct ForgetCommand: NodeCommand {
 
     /// Returns a client of a node that stays, if one answers. The removed node may exit before it has answered.
     private func staying(
-        _ client: ManagementClient, without node: JSON, among rest: [JSON]
+        _ client: ManagementClient, without node: NodeStatus, among rest: [NodeStatus]
     ) async throws(ManagementFailure) -> ManagementClient {
-        guard try await client.get(["overview"])["node"] == node["name"] else { return client }
-        for other in rest where other["running"]?.bool == true {
-            guard let address = other["management_address"]?.string,
-                let probe = await client.client(for: address, silenceLimit: .seconds(1)),
-                (try? await probe.get(["overview"]))?["node"] == other["name"]
+        guard try await client.overview().node == node.name else { return client }
+        for other in rest where other.running {
+            let address = other.management_address
+            guard let probe = await client.client(for: address, silenceLimit: .seconds(1)),
+                (try? await probe.overview())?.node == other.name
             else { continue }
             return await client.client(for: address, silenceLimit: ManagementClient.silenceLimit) ?? client
         }
@@ -99,19 +99,19 @@ struct ForgetCommand: NodeCommand {
     }
 
     /// Stopping several removed nodes that still vote could leave the metadata without a majority.
-    private func awaitEndOfVote(of node: JSON, _ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+    private func awaitEndOfVote(of id: UInt16?, _ client: ManagementClient) async throws(ManagementFailure) -> Bool {
         try await Polling.wait(seconds: 30) { () async throws(ManagementFailure) in
             // The node that was asked may be the removed one, which exits.
-            let nodes: [JSON] = (try? await client.get(["nodes"]))?.array ?? []
-            return !nodes.contains { $0["id"] == node["id"] && $0["metadata_voter"]?.bool == true }
+            let nodes = (try? await client.listNodes()) ?? []
+            return !nodes.contains { $0.id == id && $0.metadata_voter == true }
         }
     }
 
     /// Leaves the missing replicas to the nodes that are down, instead of waiting for nodes that may never return.
     private func reportMissingReplicas(
-        _ count: Int64, _ client: ManagementClient, among nodes: [JSON]
+        _ count: Int64, _ client: ManagementClient, among nodes: [NodeStatus]
     ) async throws(ManagementFailure) {
-        let down = nodes.filter { $0["running"]?.bool != true }.compactMap { $0["name"]?.string }
+        let down = nodes.filter { !$0.running }.map(\.name)
         let plan = down.isEmpty ? nil : try? await client.post(["warren", "moves", "reserve"], [:])
         if let reserved = plan?["queues"]?.integer, reserved > 0 {
             let names = NodeNames(nodes).list(down)

@@ -23,7 +23,7 @@ extension QueueCommand {
             }
             print(format.isJSON ? found.json.description : found.text)
             if !format.isJSON, found.concernsDeadLetters, let state = try? await client.get(queue.path),
-                state.parkedMessages > 0
+                QueueSummary(json: state).hasParkedMessages
             {
                 fflush(nil)
                 StandardError.write(ParkedMessages.advice)

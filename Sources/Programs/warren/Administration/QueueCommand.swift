@@ -35,7 +35,7 @@ struct QueueCommand: AsyncParsableCommand {
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let queues = try await client.list(vhost.map { ["queues", $0] } ?? ["queues"])
-            print(format.isJSON ? JSON.array(queues).description : QueueListing.table(queues))
+            print(format.isJSON ? "\(JSON.array(queues))" : QueueListing.table(queues.map(QueueSummary.init(json:))))
             return true
         }
     }
@@ -125,8 +125,8 @@ struct QueueCommand: AsyncParsableCommand {
         private func contents(_ client: ManagementClient) async throws(ManagementFailure) -> String? {
             let unknown = "their number is unknown"
             do {
-                let found = try await client.get(queue.path)
-                return QueueListing.contents(of: found) ?? (found["state"]?.string == "running" ? nil : unknown)
+                let found = QueueSummary(json: try await client.get(queue.path))
+                return QueueListing.contents(of: found) ?? (found.state == "running" ? nil : unknown)
             } catch .refused {
                 return unknown
             }

@@ -55,10 +55,10 @@ struct StreamCommands: AsyncParsableCommand {
         @OptionGroup var format: FormatOption
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let streams = try await client.list(vhost.map { ["queues", $0] } ?? ["queues"]).filter {
-                $0["type"] == "stream"
-            }
-            print(format.isJSON ? JSON.array(streams).description : StreamListing.table(streams, LocalClock()))
+            let queues = try await client.list(vhost.map { ["queues", $0] } ?? ["queues"])
+            let streams = queues.map { ($0, QueueSummary(json: $0)) }.filter { $1.type == "stream" }
+            let json = JSON.array(streams.map(\.0))
+            print(format.isJSON ? json.description : StreamListing.table(streams.map(\.1), LocalClock()))
             return true
         }
     }

@@ -86,8 +86,8 @@ struct PluginsTool {
     /// and nothing transient.
     private func restart(_ client: ManagementClient, as next: LocalNode) async throws {
         guard next.isValid,
-            let nodes = try? await client.get(["nodes"]).array, nodes.count == 1,
-            let process = nodes[0]["os_pid"]?.string.flatMap({ pid_t($0) }), LocalNode.isServer(process),
+            let nodes = try? await client.listNodes(), nodes.count == 1,
+            let process = nodes[0].os_pid.flatMap({ pid_t($0) }), LocalNode.isServer(process),
             await PluginsTool.isAllDurable(client),
             (try? await client.metrics())?.contains("\nrabbitmq_connections 0\n") == true,
             kill(process, SIGUSR2) == 0
@@ -100,7 +100,7 @@ struct PluginsTool {
         _ = try await Polling.wait(seconds: 300) {
             // The restarted node has a new token.
             guard let client = try? local.asOperator.client(timeout: .seconds(20), logsIn: true),
-                let uptime = try? await client.get(["nodes"]).array?.first?["uptime"]?.integer,
+                let uptime = try? await client.listNodes().first?.uptime,
                 .milliseconds(uptime) <= .now - began
             else { return false }
             failure = await RabbitMQProbe.ports.failure(of: client, configuration: next.configuration)

@@ -22,14 +22,12 @@ struct FailoverDirectory: ClusterDirectory {
     }
 
     func leader(of queue: String) async throws -> QueueLeader? {
-        guard let name = try await get(["queues", amqp[0].virtualHost, queue], from: 0)["leader"]?.string else {
-            return nil
-        }
+        let described = QueueSummary(json: try await get(["queues", amqp[0].virtualHost, queue], from: 0))
+        guard let name = described.leader else { return nil }
         for index in nodes.indices {
-            guard try await get(["overview"], from: index)["node"]?.string == name else { continue }
-            guard let process = try await get(["nodes", name], from: index)["os_pid"].flatMap({ Int32($0.text) }) else {
-                return nil
-            }
+            guard ClusterOverview(json: try await get(["overview"], from: index)).node == name else { continue }
+            let node = NodeStatus(json: try await get(["nodes", name], from: index))
+            guard let process = node.os_pid.flatMap({ Int32($0) }) else { return nil }
             // The ID of a process in a container or on another host could name an unrelated process here.
             guard process > 1, Self.isListening(process, on: amqp[index].port) else {
                 throw BenchError.setupFailed(

@@ -60,9 +60,8 @@ struct FailoverObserver: ClusterObserver {
     func failureTimeouts() async -> Set<Int64> {
         var timeouts: Set<Int64> = []
         for address in addresses {
-            let nodes = (try? await client(address).get(["nodes"]))?.array ?? []
-            let links = nodes.flatMap { $0["cluster_links"]?.array ?? [] }
-            timeouts.formUnion(links.compactMap { $0["failure_timeout"]?.integer })
+            let links = ((try? await client(address).listNodes()) ?? []).flatMap { $0.cluster_links ?? [] }
+            timeouts.formUnion(links.compactMap(\.failure_timeout).map { Int64(clamping: $0) })
         }
         return timeouts
     }
@@ -71,9 +70,8 @@ struct FailoverObserver: ClusterObserver {
         var missing: [String] = []
         for address in addresses {
             do {
-                let nodes = try await client(address).get(["nodes"]).array ?? []
-                for node in nodes where node["running"]?.bool != true {
-                    missing.append("\(address) cannot reach \(node["name"]?.text ?? "a node")")
+                for node in try await client(address).listNodes() where !node.running {
+                    missing.append("\(address) cannot reach \(node.name.isEmpty ? "a node" : node.name)")
                 }
             } catch {
                 missing.append("\(address): \(error)")

@@ -71,7 +71,7 @@ extension MessageCommand {
     func contents(of messages: QueueMessages, except state: SelectionOptions.State) async -> String? {
         guard case .object(var counts)? = try? await messages.get([], [:]) else { return nil }
         counts[state == .parked ? "messages_dlx" : "messages_\(state.rawValue)"] = nil
-        return QueueListing.contents(of: .object(counts))
+        return QueueListing.contents(of: QueueSummary(json: .object(counts)))
     }
 
     /// Runs `work`, and cancels it on SIGINT or SIGTERM, so that it can clean up and say how to resume.

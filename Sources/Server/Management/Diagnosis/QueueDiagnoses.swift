@@ -136,7 +136,7 @@ struct QueueDiagnoses {
     private func withConsumers(_ queues: [QueueView]) async throws -> [QueueView] {
         let names = queues.map { ConsumerView.Queue(name: $0.name, vhost: $0.vhost) }
         let wanted = queues.indices.filter {
-            queues[$0].consumers > 0 && queues[$0].messages > 0 && queues[$0].type != "stream"
+            queues[$0].consumers != 0 && queues[$0].messages != 0 && queues[$0].type != "stream"
         }
         var queues = queues
         var all: [ConsumerView]?
@@ -146,7 +146,7 @@ struct QueueDiagnoses {
         for index in wanted {
             let candidates =
                 if let all { all } else { try await view.askAll(ConsumersRequest(queue: names[index])).flatMap { $0 } }
-            queues[index].summary.consumer_details = candidates.filter { $0.queue == names[index] }
+            queues[index].details.consumer_details = candidates.filter { $0.queue == names[index] }
         }
         return queues
     }
@@ -247,19 +247,19 @@ extension Principal {
 extension QueueFacts {
     fileprivate mutating func setStatistics(_ queue: QueueView) {
         hasLeader = queue.leader != nil
-        ready = queue.messages_ready
-        unacknowledged = queue.messages_unacknowledged
-        delayed = queue.messages_delayed
-        deadLetters = queue.messages_dlx
-        consumerCount = queue.consumers
+        ready = queue.messages_ready ?? 0
+        unacknowledged = queue.messages_unacknowledged ?? 0
+        delayed = queue.messages_delayed ?? 0
+        deadLetters = queue.messages_dlx ?? 0
+        consumerCount = queue.consumers ?? 0
         bytes = queue.message_bytes
         work.numbers = queue.delivery
         work.groups = queue.messageGroups
         work.jobs.setStatistics(queue)
         deliveryLimit = queue.delivery_limit.integer.map { Limit(Int($0)) }
         consumerLags = queue.type == "stream" ? queue.consumerLags : nil
-        incompleteReplicas = queue.stream.missing_messages ?? [:]
-        // A consumer that reads a queue's message history holds none of the queue's messages.
+        incompleteReplicas = queue.missing_messages ?? [:]
+        // A consumer that reads a queue's history holds none of its messages.
         consumers = (queue.consumer_details ?? []).filter { $0.stream == nil }.map {
             Consumer(
                 held: $0.messages_unacknowledged ?? 0, prefetch: $0.ack_required ? $0.prefetch_count : 0,

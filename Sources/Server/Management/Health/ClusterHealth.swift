@@ -90,15 +90,12 @@ struct ClusterHealth {
         let (nodes, faults) = try await Nodes(view: view).survey(within: ClusterHealth.timeout)
         let running = nodes.filter(\.running)
         let unready = running.filter { $0.not_ready != nil || $0.rejoining != nil }
-        let tolerance = FaultTolerance(nodes: try nodes.map { try JSON(of: $0) })
+        let tolerance = FaultTolerance(nodes: nodes)
         let topology = try await view.read { $0.topology }
         let queues = try await queueHealth(in: topology, for: principal, tolerance)
         let incomplete = try await incompleteReplicas(in: topology, for: principal)
         let least = queues.tolerances.min { $0.key < $1.key }
-        let alarms = running.flatMap { node in
-            [("memory", node.mem_alarm), ("disk", node.disk_free_alarm)].filter { $0.1 == true }
-                .map { Alarm(node: node.name, resource: $0.0) }
-        }
+        let alarms = running.flatMap { node in node.alarms.map { Alarm(node: node.name, resource: $0) } }
         let (name, isInMajority) = try await view.read { (Nodes.name(of: $0.nodeID, in: $0.topology), $0.isInMajority) }
         let zones = try await view.read { $0.metadataCriticalZones }
         return Answer(
@@ -132,10 +129,8 @@ struct ClusterHealth {
             health.tolerances[tolerance.failures(of: ReplicaSet(replicas, in: topology)), default: 0] += count
         }
         for store in try await view.read({ MQTTStoreHealth.all($0, for: principal) ?? [] }) {
-            let replicas = ReplicaSet(
-                members: store.members, joining: store.joining ?? [], leaving: store.leaving ?? [])
-            health.tolerances[tolerance.failures(of: replicas), default: 0] += 1
-            guard !store.has_leader else { continue }
+            health.tolerances[tolerance.failures(of: store.replicas), default: 0] += 1
+            guard store.has_leader == false else { continue }
             health.leaderlessCount += 1
             health.leaderless.append(Name(name: QueueRecord.mqttStoreName, vhost: store.vhost))
         }

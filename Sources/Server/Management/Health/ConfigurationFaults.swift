@@ -1,24 +1,10 @@
 package import Gateway
 import GatewayHost
 import Hummingbird
+import ManagementFormat
 import NodeRuntime
 
-/// A difference between a running node and its configuration.
-package struct ConfigurationFault: Codable, Hashable, Sendable {
-    enum Kind: String, CaseIterable {
-        case closedListener = "closed_listener"
-        case misspeltSetting = "misspelt_setting"
-        case ignoredSetting = "ignored_setting"
-    }
-
-    var node: String
-    /// The raw value of a `Kind`, as a string because a newer peer may know more kinds.
-    var kind: String
-    /// The reason is hidden from users who may not see the nodes.
-    var reason: String?
-}
-
-/// Compares a node with its configuration, so that a health check fails if a configured listener is not open.
+/// Compares a node with its configuration, so that a configured listener is open or a health check fails.
 package struct ConfigurationFaults: Sendable {
     private let listeners: [(kind: ListenerKind, address: ListenAddress)]
     private let known: [ConfigurationFault.Kind: [String]]

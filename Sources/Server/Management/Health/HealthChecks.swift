@@ -276,14 +276,12 @@ package struct HealthVerdict: Encodable, ResponseGenerator, Sendable {
 
     /// Passes if the node is running, is ready and has no resource alarm.
     package init(on node: NodeStatus) {
-        let alarms = [(node.mem_alarm, "memory"), (node.disk_free_alarm, "disk")].filter { $0.0 == true }.map(\.1)
         if !node.running {
             self.init("node \(node.name) is not running")
         } else if let reason = node.not_ready {
             self.init(reason)
         } else {
-            self.init(
-                alarms.isEmpty ? nil : "resource alarm(s) in effect: \(alarms.joined(separator: ", "))")
+            self.init(node.alarms.isEmpty ? nil : "resource alarm(s) in effect: \(node.alarms.joined(separator: ", "))")
         }
     }
 

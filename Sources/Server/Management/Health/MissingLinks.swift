@@ -1,3 +1,4 @@
+import ManagementFormat
 package import Primitives
 
 // Finds running nodes that have no peer link to each other. Heartbeats travel separately, so a node with a wrong
@@ -39,11 +40,6 @@ extension [NodeStatus] {
         return unlinkedPeers
     }
 
-    /// The names of each pair of running nodes that have no connection to each other.
-    var unlinkedPairs: [[String]] {
-        flatMap { node in (node.not_linked ?? []).filter { node.name < $0 }.map { [node.name, $0] } }
-    }
-
     /// The pairs of disconnected nodes, as text.
     var missingPeerLinks: [String] { unlinkedPairs.map { $0.joined(separator: " with ") } }
 
@@ -56,5 +52,4 @@ extension [NodeStatus] {
 
 extension NodeStatus {
     fileprivate var isLate: Bool { self.late_copies ?? 0 > 0 }
-    fileprivate var isSilent: Bool { self.running && self.cluster_links == nil }
 }

@@ -120,16 +120,13 @@ struct StoredLink: Sendable {
     }
 }
 
-/// The number of kept shovels and upstreams, which wait for an operator to resume or delete them.
-struct UnstartedLinks: Encodable, Sendable {
-    var shovels: Int
-    var upstreams: Int
-
+extension UnstartedLinks {
     /// Returns nil if the virtual hosts that the user can see have no unstarted shovels or upstreams.
     init?(in topology: Topology, for principal: Principal) {
         let kept = StoredLink.kept(in: topology).filter { principal.sees(vhost: $0.id.vhost, in: topology) }
-        shovels = kept.count { $0.id.component == .shovel }
-        upstreams = kept.count { $0.id.component == .upstream }
+        let shovels = kept.count { $0.id.component == .shovel }
+        let upstreams = kept.count { $0.id.component == .upstream }
         guard shovels + upstreams > 0 else { return nil }
+        self.init(shovels: shovels, upstreams: upstreams)
     }
 }

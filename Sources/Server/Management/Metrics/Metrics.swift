@@ -1,6 +1,7 @@
 import Gateway
 import GatewayHost
 import Hummingbird
+import ManagementFormat
 import NIOCore
 import Topology
 

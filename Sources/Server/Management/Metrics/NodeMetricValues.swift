@@ -2,6 +2,7 @@ import Foundation
 import Gateway
 import GatewayHost
 import LogStore
+import ManagementFormat
 import NodeRuntime
 import PeerLink
 import Primitives

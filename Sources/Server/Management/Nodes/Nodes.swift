@@ -2,6 +2,7 @@ import Foundation
 package import Gateway
 import GatewayHost
 import Hummingbird
+package import ManagementFormat
 import NodeRuntime
 import NodeTypes
 import PeerLink
@@ -64,16 +65,18 @@ struct Nodes {
             if let index = nodes.firstIndex(where: { $0.isDescribed(by: statistics) }) { nodes[index].show(statistics) }
         }
         nodes.markMissingPeerLinks()
-        return (nodes, answers.flatMap { $0.configuration_faults ?? [] })
+        return (nodes, answers.flatMap { $0.header.configuration_faults ?? [] })
     }
 
     fileprivate static func peerLinks(_ broker: NodeBroker) -> [PeerLinkView] {
         broker.replication.peerStatus.filter { $0.linked != nil }.map { peer in
-            PeerLinkView(
-                name: name(of: peer.endpoint.node, in: broker.topology), recv_bytes: peer.traffic.received,
-                send_bytes: peer.traffic.sent, pending_bytes: peer.traffic.buffered,
-                silence_microseconds: peer.silence.nanoseconds / 1_000,
-                failure_timeout: peer.failureTimeout.map { $0.nanoseconds / 1_000_000 })
+            var link = PeerLinkView(name: name(of: peer.endpoint.node, in: broker.topology))
+            link.recv_bytes = peer.traffic.received
+            link.send_bytes = peer.traffic.sent
+            link.pending_bytes = peer.traffic.buffered
+            link.silence_microseconds = peer.silence.nanoseconds / 1_000
+            link.failure_timeout = peer.failureTimeout.map { $0.nanoseconds / 1_000_000 }
+            return link
         }
     }
 
@@ -83,10 +86,13 @@ struct Nodes {
         let voters = broker.intendedVoters
         return broker.clusterMembers.map { id in
             let record = topology.node(id)
-            var status = NodeStatus(
-                name: name(of: id, in: topology), running: broker.isUp(id), cluster_leader: id == leader,
-                client_address: record?.clientAddress ?? "", management_address: record?.managementAddress ?? "",
-                peer_address: record?.peerAddress ?? "")
+            var status = NodeStatus()
+            status.name = name(of: id, in: topology)
+            status.running = broker.isUp(id)
+            status.cluster_leader = id == leader
+            status.client_address = record?.clientAddress ?? ""
+            status.management_address = record?.managementAddress ?? ""
+            status.peer_address = record?.peerAddress ?? ""
             status.id = id.rawValue
             status.state = broker.shard.states[id].rawValue
             status.metadata_voter = voters.contains(id)
@@ -97,68 +103,28 @@ struct Nodes {
     }
 }
 
-/// A peer link in RabbitMQ's JSON.
-package struct PeerLinkView: Codable, Hashable, Sendable {
-    package var name: String
-    /// The bytes received since the peer link was opened.
-    package var recv_bytes: UInt64
-    package var send_bytes: UInt64
-    /// Bytes that wait for the socket.
-    package var pending_bytes: Int
-    /// The time since the peer was last heard from.
-    package var silence_microseconds: UInt64
-    /// The other node's `cluster.failure_timeout` in milliseconds; nil if its release does not report it.
-    package var failure_timeout: UInt64?
-}
+/// What a node tells its peers about itself: one object with the members of both its parts.
+package struct NodeOwnFigures: Codable, Sendable {
+    package struct Header: Codable, Sendable {
+        var name: String
+        /// The node's configured number. Older releases omit it.
+        package var id: UInt16?
+        var configuration_faults: [ConfigurationFault]?
+    }
 
-/// The statistics that a node reports about itself, in RabbitMQ's JSON.
-package struct NodeOwnFigures: Codable, Hashable, Sendable {
-    package var name: String
-    /// The node's configured number. Older releases omit it, and all fields after `cluster_links`.
-    package var id: UInt16?
-    package var os_pid: String
-    /// The uptime in milliseconds.
-    package var uptime: UInt64
-    package var processors: Int
-    package var fd_used: Int?
-    package var fd_total: UInt64?
-    package var sockets_used: Int
-    /// Whether the node is in maintenance mode.
-    package var being_drained: Bool
-    package var product_version: String
-    /// The number of threads, the runnable ones, and the limit; nil from an older release.
-    package var proc_used: Int?
-    package var run_queue: Int?
-    package var proc_total: Int?
-    /// The open peer links.
-    package var cluster_links: [PeerLinkView]
-    /// Why the node is not ready for clients; nil if it is ready, apart from maintenance mode.
-    package var not_ready: String?
-    /// The progress of a node that is rejoining after losing its data directory.
-    package var rejoining: RejoinView?
-    /// The directories with rolled-back data that the node has set aside.
-    package var set_aside: [String]?
-    /// The number of the node's replicas that cannot vote, including the metadata replica.
-    package var voteless_copies: Int?
-    /// Whether the node's data can be relied on for a quorum.
-    package var reliable: Bool?
-    /// The number of the node's replicas that lack confirmed entries.
-    package var late_copies: Int?
-    /// Milliseconds by which the node's clock is ahead of the majority's; negative if it is behind.
-    package var clock_error: Int64?
-    package var configuration_faults: [ConfigurationFault]?
-}
+    package var header: Header
+    package var process = NodeProcess()
 
-/// How many queues should have a replica on a rejoining node, and how many of those have caught up.
-package struct RejoinView: Codable, Hashable, Sendable {
-    package var queues: Int
-    package var whole: Int
+    init(_ header: Header) { self.header = header }
 
-    /// Returns nil unless the node is rejoining.
-    fileprivate init?(_ obstacle: ServiceObstacle?) {
-        guard case .refilling(let progress) = obstacle else { return nil }
-        queues = progress.queues
-        whole = progress.whole
+    package init(from decoder: any Decoder) throws {
+        header = try Header(from: decoder)
+        process = try NodeProcess(from: decoder)
+    }
+
+    package func encode(to encoder: any Encoder) throws {
+        try header.encode(to: encoder)
+        try process.encode(to: encoder)
     }
 }
 
@@ -173,156 +139,53 @@ struct NodeStatsRequest: NodeRequest {
         let lateReplicas = try await view.mapReplicas { $1.readiness.lateReplicas(among: $0) }.reduce(0, +)
         return try await view.read(at: { [$0.clientTotals.connections] }) { broker, connections in
             let notReady = NotReadyReason(broker)
-            return NodeOwnFigures(
-                name: Nodes.name(of: broker.nodeID, in: broker.topology), id: broker.nodeID.rawValue,
-                os_pid: "\(ProcessInfo.processInfo.processIdentifier)",
-                uptime: (Instant.now - broker.replication.startedAt).nanoseconds / 1_000_000,
-                processors: ProcessInfo.processInfo.activeProcessorCount, fd_used: descriptors.open,
-                fd_total: descriptors.limit, sockets_used: connections.reduce(0, +), being_drained: broker.isDrained,
-                product_version: Release.version, proc_used: threads.all, run_queue: threads.running,
-                proc_total: threads.limit, cluster_links: Nodes.peerLinks(broker),
-                not_ready: notReady?.description,
-                rejoining: RejoinView(notReady?.obstacle), set_aside: setAside,
-                voteless_copies: broker.shard.readiness.votelessReplicas, reliable: broker.shard.readiness.isReliable,
-                late_copies: lateReplicas,
-                clock_error: broker.shard.clock.error, configuration_faults: view.faults.list(broker))
+            let name = Nodes.name(of: broker.nodeID, in: broker.topology)
+            var own = NodeOwnFigures(
+                .init(name: name, id: broker.nodeID.rawValue, configuration_faults: view.faults.list(broker)))
+            own.process.os_pid = "\(ProcessInfo.processInfo.processIdentifier)"
+            own.process.uptime = (Instant.now - broker.replication.startedAt).nanoseconds / 1_000_000
+            own.process.processors = ProcessInfo.processInfo.activeProcessorCount
+            own.process.fd_used = descriptors.open
+            own.process.fd_total = descriptors.limit
+            own.process.sockets_used = connections.reduce(0, +)
+            own.process.being_drained = broker.isDrained
+            own.process.product_version = Release.version
+            own.process.proc_used = threads.all
+            own.process.run_queue = threads.running
+            own.process.proc_total = threads.limit
+            own.process.cluster_links = Nodes.peerLinks(broker)
+            own.process.not_ready = notReady?.description
+            if case .refilling(let progress) = notReady?.obstacle {
+                own.process.rejoining = RejoinView(queues: progress.queues, whole: progress.whole)
+            }
+            own.process.set_aside = setAside
+            own.process.voteless_copies = broker.shard.readiness.votelessReplicas
+            own.process.reliable = broker.shard.readiness.isReliable
+            own.process.late_copies = lateReplicas
+            own.process.clock_error = broker.shard.clock.error
+            return own
         }
     }
 }
 
-/// A node in RabbitMQ's JSON: one object with the members of both its parts.
-@dynamicMemberLookup
-package struct NodeStatus: ResponseEncodable, Sendable {
-    private var listing: NodeListing
-    private var process = NodeProcess()
-
-    package init(
-        name: String, running: Bool, cluster_leader: Bool, client_address: String, management_address: String,
-        peer_address: String
-    ) {
-        listing = NodeListing(
-            name: name, running: running, cluster_leader: cluster_leader, client_address: client_address,
-            management_address: management_address, peer_address: peer_address)
-    }
-
-    package subscript<Value>(dynamicMember member: WritableKeyPath<NodeListing, Value>) -> Value {
-        get { listing[keyPath: member] }
-        set { listing[keyPath: member] = newValue }
-    }
-
-    package subscript<Value>(dynamicMember member: WritableKeyPath<NodeProcess, Value>) -> Value {
-        get { process[keyPath: member] }
-        set { process[keyPath: member] = newValue }
-    }
-
-    package func encode(to encoder: any Encoder) throws {
-        try listing.encode(to: encoder)
-        try process.encode(to: encoder)
-    }
-
+extension NodeStatus: ResponseEncodable {
     /// Whether a report comes from this node. IDs are preferred, since a node without metadata does not know its name.
-    func isDescribed(by own: NodeOwnFigures) -> Bool { own.id.map { $0 == listing.id } ?? (own.name == listing.name) }
-
-    package mutating func show(_ own: NodeOwnFigures) { process.show(own) }
-
-    package mutating func show(_ resources: NodeResources) { listing.show(resources) }
-}
-
-/// What any node knows about a node. As in RabbitMQ, an unreachable node has no memory and disk fields.
-package struct NodeListing: Encodable, Sendable {
-    package var name: String
-    /// The node's configured number.
-    package var id: UInt16?
-    package var zone: String?
-    package var type = "disc"
-    package var running: Bool
-    /// The `NodeState` as the answering node sees it.
-    package var state: String?
-    package var cluster_leader: Bool
-    /// Whether the node is one of those that vote on the metadata.
-    package var metadata_voter: Bool?
-    /// The partition list is always empty, because a minority stops serving instead of diverging.
-    package var partitions: [String] = []
-    package var client_address: String
-    package var management_address: String
-    package var peer_address: String
-    // Fixed values of RabbitMQ settings that tools expect.
-    package var rates_mode = "basic"
-    package var mem_calculation_strategy = "rss"
-    /// The RabbitMQ plugins whose features are built into Warren.
-    package var enabled_plugins = [
-        "rabbitmq_consistent_hash_exchange", "rabbitmq_delayed_message_exchange", "rabbitmq_event_exchange",
-        "rabbitmq_federation", "rabbitmq_federation_management", "rabbitmq_management", "rabbitmq_prometheus",
-        "rabbitmq_random_exchange", "rabbitmq_recent_history_exchange", "rabbitmq_shovel", "rabbitmq_shovel_management",
-    ]
-    package var mem_used: UInt64?
-    package var mem_limit: UInt64?
-    package var mem_alarm: Bool?
-    package var disk_free: UInt64?
-    package var disk_free_limit: UInt64?
-    package var disk_free_alarm: Bool?
-    /// The running nodes to which this node has no peer link; nil if it is down.
-    package var not_linked: [String]?
-
-    fileprivate mutating func show(_ resources: NodeResources) {
-        mem_used = resources.reading.memoryUsed
-        mem_limit = resources.limits.memory
-        mem_alarm = resources.alarms.contains(.memory)
-        disk_free = resources.reading.diskFree
-        disk_free_limit = resources.limits.diskFree
-        disk_free_alarm = resources.alarms.contains(.disk)
+    func isDescribed(by own: NodeOwnFigures) -> Bool {
+        own.header.id.map { $0 == listing.id } ?? (own.header.name == listing.name)
     }
-}
 
-/// What a node reports about itself. All fields are nil if it does not answer.
-package struct NodeProcess: Encodable, Sendable {
-    package var os_pid: String?
-    package var uptime: UInt64?
-    package var processors: Int?
-    package var fd_used: Int?
-    package var fd_total: UInt64?
-    package var sockets_used: Int?
-    /// The socket limit equals the file descriptor limit.
-    package var sockets_total: UInt64?
-    package var proc_used: Int?
-    package var run_queue: Int?
-    package var proc_total: Int?
-    package var being_drained: Bool?
-    package var product_version: String?
-    package var cluster_links: [PeerLinkView]?
-    package var not_ready: String?
-    package var rejoining: RejoinView?
-    package var set_aside: [String]?
-    /// The number of the node's replicas that cannot vote, including the metadata replica.
-    package var voteless_copies: Int?
-    /// Whether majorities can count on the node's data.
-    package var reliable: Bool?
-    /// The number of the node's replicas that lack confirmed entries.
-    package var late_copies: Int?
-    /// Milliseconds by which the node's clock is ahead of the majority's; negative if it is behind.
-    package var clock_error: Int64?
+    package mutating func show(_ own: NodeOwnFigures) {
+        process = own.process
+        process.sockets_total = own.process.fd_total
+    }
 
-    fileprivate mutating func show(_ own: NodeOwnFigures) {
-        os_pid = own.os_pid
-        uptime = own.uptime
-        processors = own.processors
-        fd_used = own.fd_used
-        fd_total = own.fd_total
-        sockets_used = own.sockets_used
-        sockets_total = own.fd_total
-        proc_used = own.proc_used
-        run_queue = own.run_queue
-        proc_total = own.proc_total
-        being_drained = own.being_drained
-        product_version = own.product_version
-        cluster_links = own.cluster_links
-        not_ready = own.not_ready
-        rejoining = own.rejoining
-        set_aside = own.set_aside
-        voteless_copies = own.voteless_copies
-        reliable = own.reliable
-        late_copies = own.late_copies
-        clock_error = own.clock_error
+    package mutating func show(_ resources: NodeResources) {
+        listing.mem_used = resources.reading.memoryUsed
+        listing.mem_limit = resources.limits.memory
+        listing.mem_alarm = resources.alarms.contains(.memory)
+        listing.disk_free = resources.reading.diskFree
+        listing.disk_free_limit = resources.limits.diskFree
+        listing.disk_free_alarm = resources.alarms.contains(.disk)
     }
 }
 

@@ -58,7 +58,6 @@ package struct DeliveryNumbers: Codable, Sendable {
 
 /// The fields of a queue's JSON that concern its pause and its message groups.
 struct DeliveryView: Encodable {
-    var paused: Bool
     var paused_until: JSON
     var groups: Int
     var groups_eligible: Int
@@ -66,7 +65,6 @@ struct DeliveryView: Encodable {
     var messages_blocked: Int
 
     init(_ numbers: DeliveryNumbers) {
-        paused = numbers.isPaused
         paused_until = numbers.pausedUntil.map { .integer(Int64($0)) } ?? .null
         groups = numbers.groups
         groups_eligible = numbers.eligibleGroups

@@ -1,5 +1,6 @@
 import Gateway
 import GatewayHost
+import ManagementFormat
 import NodeRuntime
 import Primitives
 import Topology

@@ -10,8 +10,7 @@ import Topology
 @dynamicMemberLookup
 struct QueueView: ResponseEncodable, Sendable {
     var summary: QueueSummary
-    let replicas: ReplicaSet
-    private let defaults: QueueDefaultsView
+    var details: QueueAttributes
     var usage = QueueUsage()
     var stream = StreamUsage()
     var delivery = DeliveryNumbers()
@@ -29,16 +28,15 @@ struct QueueView: ResponseEncodable, Sendable {
 
     init(withoutStatistics record: QueueRecord, _ broker: NodeBroker) {
         summary = QueueSummary(record, broker)
-        replicas = ReplicaSet(record.replicas, in: broker.topology)
-        defaults = QueueDefaultsView(record, broker)
+        details = QueueAttributes(record, broker)
     }
 
     subscript<Value>(dynamicMember member: KeyPath<QueueSummary, Value>) -> Value { summary[keyPath: member] }
+    subscript<Value>(dynamicMember member: KeyPath<QueueAttributes, Value>) -> Value { details[keyPath: member] }
 
     func encode(to encoder: any Encoder) throws {
         try summary.encode(to: encoder)
-        try replicas.encode(to: encoder)
-        try defaults.encode(to: encoder)
+        try details.encode(to: encoder)
         try usage.encode(to: encoder)
         try stream.encode(to: encoder)
         try DeliveryView(delivery).encode(to: encoder)
@@ -50,11 +48,11 @@ struct QueueView: ResponseEncodable, Sendable {
         case "vhost": .string(summary.vhost)
         case "state": .string(summary.state)
         case "leader": summary.leader.map { .string($0) } ?? .null
-        case "messages": .integer(Int64(summary.messages))
-        case "messages_ready": .integer(Int64(summary.messages_ready))
-        case "messages_unacknowledged": .integer(Int64(summary.messages_unacknowledged))
-        case "message_bytes": .integer(Int64(summary.message_bytes))
-        case "consumers": .integer(Int64(summary.consumers))
+        case "messages": .integer(Int64(summary.messages ?? 0))
+        case "messages_ready": .integer(Int64(summary.messages_ready ?? 0))
+        case "messages_unacknowledged": .integer(Int64(summary.messages_unacknowledged ?? 0))
+        case "message_bytes": .integer(Int64(details.message_bytes))
+        case "consumers": .integer(Int64(summary.consumers ?? 0))
         case "message_stats": (summary.message_stats ?? .null)[path: path.dropFirst()]
         default: (try? JSON(of: self))?[path: path] ?? .null
         }
@@ -62,24 +60,11 @@ struct QueueView: ResponseEncodable, Sendable {
 
     mutating func show(_ numbers: QueueNumbers) {
         summary.show(numbers)
+        details.show(numbers, isQuorum: summary.type == "quorum")
         usage.show(numbers)
         stream.show(numbers)
         delivery = numbers.delivery ?? DeliveryNumbers()
         blockedLetters = numbers.blocked_letters
-    }
-}
-
-/// What follows from a queue's type, and that its other members do not show.
-private struct QueueDefaultsView: Encodable, Sendable {
-    /// Present, and true, for a queue without a type that has the defaults of a classic queue.
-    var classic_defaults: Bool?
-    /// The settings that do not apply to the queue, although that may be expected; omitted if there are none.
-    var warnings: [String]?
-
-    init(_ record: QueueRecord, _ broker: NodeBroker) {
-        if broker.topology.hasClassicDefaults(record) { classic_defaults = true }
-        let ignored = broker.loop.map { IgnoredSettings.of(record, in: broker.topology, $0.configuration) } ?? []
-        if !ignored.isEmpty { warnings = ignored }
     }
 }
 
@@ -113,83 +98,88 @@ struct QueueUsage: Encodable, Sendable {
     }
 }
 
-/// What a queue is, where it lives and how much it holds.
-struct QueueSummary: Encodable, Sendable {
-    var name: String
-    var vhost: String
-    var type: String
+/// A queue's settings, and the statistics that the command line does not read.
+struct QueueAttributes: Encodable, Sendable {
     var durable: Bool
-    var auto_delete: Bool
-    var exclusive: Bool
     var arguments: JSON
     /// The name of the matching policy, or null.
     var policy: JSON
     var operator_policy: JSON
     var effective_policy_definition: JSON
-    /// `running`, `minority` when too few members are up, `down` without a leader.
-    var state: String
-    var node: String?
-    var leader: String?
-    /// The members that are up and have the data.
-    var online: [String]
     /// The zones whose loss would leave a replicated queue without a majority.
     var critical_zones: [String]
-    var messages = 0
-    var messages_ready = 0
-    var messages_unacknowledged = 0
-    var messages_details = JSON(rate: 0)
+    /// Present, and true, for a queue without a type that has the defaults of a classic queue.
+    var classic_defaults: Bool?
+    /// The settings that do not apply to the queue, although that may be expected; omitted if there are none.
+    var warnings: [String]?
     var messages_ready_details = JSON(rate: 0)
     var messages_unacknowledged_details = JSON(rate: 0)
-    var messages_delayed = 0
-    var messages_dlx = 0
     var message_bytes = 0
-    var consumers = 0
     /// Consumers are listed only in the response about a single queue.
     var consumer_details: [ConsumerView]?
     /// Without a delivery limit, a quorum queue shows `unlimited` and a classic queue null. Null also means unknown.
     var delivery_limit = JSON.null
-    /// The statistics are omitted if no node with a replica answers.
-    var message_stats: JSON?
     /// The messages removed without an acknowledgement since the leader's node started.
     var messages_ended: JSON?
 
     init(_ record: QueueRecord, _ broker: NodeBroker) {
         let topology = broker.topology
-        func name(_ node: NodeID) -> String { Nodes.name(of: node, in: topology) }
-        self.name = record.name
-        vhost = record.vhost
-        type = record.type == .stream ? "stream" : record.hasClassicRules ? "classic" : "quorum"
         durable = record.durable
-        auto_delete = record.autoDelete
-        exclusive = record.isExclusive
         arguments = JSON(record.arguments)
         policy = topology.policy(.user, of: record).map { .string($0.name) } ?? .null
         operator_policy = topology.policy(.operator, of: record).map { .string($0.name) } ?? .null
         effective_policy_definition = JSON(topology.effectivePolicy(of: record))
         let zones = [record.members, record.holders].flatMap(topology.criticalZones)
         critical_zones = record.isTransient ? [] : Set(zones).sorted()
+        if topology.hasClassicDefaults(record) { classic_defaults = true }
+        let ignored = broker.loop.map { IgnoredSettings.of(record, in: topology, $0.configuration) } ?? []
+        if !ignored.isEmpty { warnings = ignored }
+    }
+
+    mutating func show(_ numbers: QueueNumbers, isQuorum: Bool) {
+        messages_ready_details = JSON(rate: numbers.ready_rate ?? 0)
+        messages_unacknowledged_details = JSON(rate: numbers.unacknowledged_rate ?? 0)
+        message_bytes = numbers.message_bytes
+        delivery_limit = numbers.delivery_limit.map { .integer(Int64($0)) } ?? (isQuorum ? "unlimited" : .null)
+        messages_ended = numbers.messages_ended
+    }
+}
+
+extension QueueSummary {
+    fileprivate init(_ record: QueueRecord, _ broker: NodeBroker) {
+        self.init()
+        let topology = broker.topology
+        func name(_ node: NodeID) -> String { Nodes.name(of: node, in: topology) }
+        self.name = record.name
+        vhost = record.vhost
+        type = record.type == .stream ? "stream" : record.hasClassicRules ? "classic" : "quorum"
+        auto_delete = record.autoDelete
+        exclusive = record.isExclusive
+        let replicas = ReplicaSet(record.replicas, in: topology)
+        (members, joining, leaving) = (replicas.members, replicas.joining, replicas.leaving)
         online = record.members.filter { broker.isOnline($0, for: record) }.map(name)
         leader = broker.knownLeader(of: record).map(name)
         node = leader
         state = broker.state(of: record).rawValue
+        (messages, messages_ready, messages_unacknowledged, messages_delayed, messages_dlx) = (0, 0, 0, 0, 0)
+        messages_details = JSON(rate: 0)
+        consumers = 0
     }
 
-    mutating func show(_ numbers: QueueNumbers) {
+    fileprivate mutating func show(_ numbers: QueueNumbers) {
         messages_ready = numbers.messages_ready
         messages_unacknowledged = numbers.messages_unacknowledged
-        messages = messages_ready + messages_unacknowledged
-        let ready = numbers.ready_rate ?? 0
-        let unacknowledged = numbers.unacknowledged_rate ?? 0
-        messages_details = JSON(rate: ready + unacknowledged)
-        messages_ready_details = JSON(rate: ready)
-        messages_unacknowledged_details = JSON(rate: unacknowledged)
+        messages = numbers.messages_ready + numbers.messages_unacknowledged
+        messages_details = JSON(rate: (numbers.ready_rate ?? 0) + (numbers.unacknowledged_rate ?? 0))
         messages_delayed = numbers.messages_delayed
         messages_dlx = numbers.messages_dlx
-        message_bytes = numbers.message_bytes
         consumers = numbers.consumers
-        delivery_limit = numbers.delivery_limit.map { .integer(Int64($0)) } ?? (type == "quorum" ? "unlimited" : .null)
         message_stats = numbers.message_stats
-        messages_ended = numbers.messages_ended
+        paused = numbers.delivery?.isPaused ?? false
+        guard let stream = numbers.stream else { return }
+        first_offset = stream.first_offset
+        first_timestamp = stream.first_timestamp
+        disk_bytes = stream.disk_bytes
     }
 }
 
@@ -207,7 +197,7 @@ extension NodeView {
     func describeWithConsumers(_ record: QueueRecord) async throws -> QueueView {
         var queue = try await describe([record])[0]
         let own = ConsumerView.Queue(name: record.name, vhost: record.vhost)
-        queue.summary.consumer_details = try await askAll(ConsumersRequest(queue: own)).joined().filter {
+        queue.details.consumer_details = try await askAll(ConsumersRequest(queue: own)).joined().filter {
             $0.queue == own
         }
         .map { $0.marked(active: queue.usage.single_active_consumer_id) }

@@ -31,7 +31,7 @@ struct Queues {
             let principal = context.principal
             return try await view.sampled(.queue, for: request) { _ in
                 var queue = try await view.describeWithConsumers(try await view.queue(context))
-                queue.summary.consumer_details?.removeAll { !principal.sees($0) }
+                queue.details.consumer_details?.removeAll { !principal.sees($0) }
                 return queue
             }
         }

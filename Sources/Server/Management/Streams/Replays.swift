@@ -60,8 +60,8 @@ struct Replays {
             let (record, destination) = try await queues(source, name)
             var progress = try await plan(body, source, to: name)
             if isDryRun {
-                let usage = try await view.describe([record])[0].stream
-                progress.first_timestamp = usage.history?.first_timestamp ?? usage.first_timestamp
+                let queue = try await view.describe([record])[0]
+                progress.first_timestamp = queue.stream.history?.first_timestamp ?? queue.first_timestamp
             } else {
                 try await replay(source, into: destination, &progress)
             }

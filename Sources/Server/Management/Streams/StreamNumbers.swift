@@ -1,5 +1,6 @@
 import Gateway
 import GatewayHost
+import ManagementFormat
 import NodeRuntime
 import Primitives
 import QueueHost
@@ -31,27 +32,18 @@ struct StreamNumbers: Codable, Sendable {
 
 /// The additional fields in `/api/queues` of a stream, or of a queue with a message history.
 struct StreamUsage: Encodable, Sendable {
-    var first_offset: UInt64?
     var next_offset: UInt64?
-    var first_timestamp: UInt64?
     var segments: Int?
-    var disk_bytes: UInt64?
     /// The number of consumers by the node that they are connected to.
     var readers: [String: Int]?
-    var max_offset_lag: UInt64?
     /// The extent of a queue's history; nil for a stream.
     var history: StreamNumbers?
-    /// The number of messages that a replica lacks, by its node. Left out while all replicas are complete.
-    var missing_messages: [String: UInt64]?
 
     mutating func show(_ queue: QueueNumbers) {
         history = queue.history
         guard let numbers = queue.stream else { return }
-        first_offset = numbers.first_offset
         next_offset = numbers.next_offset
-        first_timestamp = numbers.first_timestamp
         segments = numbers.segments
-        disk_bytes = numbers.disk_bytes
     }
 }
 
@@ -122,11 +114,11 @@ extension NodeView {
 extension QueueView {
     mutating func show(_ parts: [StreamsRequest.Part], isStream: Bool) {
         let missing = parts.filter { $0.missing > 0 }.map { ($0.node, $0.missing) }
-        if !missing.isEmpty { stream.missing_messages = Dictionary(missing) { first, _ in first } }
+        if !missing.isEmpty { summary.missing_messages = Dictionary(missing) { first, _ in first } }
         guard isStream else { return }
         consumerLags = parts.flatMap(\.lags)
         stream.readers = Dictionary(parts.map { ($0.node, $0.consumers) }) { $0 + $1 }
-        stream.max_offset_lag = consumerLags.max() ?? 0
+        summary.max_offset_lag = consumerLags.max() ?? 0
         summary.consumers = parts.reduce(0) { $0 + $1.consumers }
     }
 }

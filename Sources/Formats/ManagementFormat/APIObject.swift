@@ -1,0 +1,63 @@
+/// An object of the HTTP API that the server encodes and the command line decodes.
+///
+/// Decoding never fails, because the node may run any release. An optional field that is missing or null is nil. Any
+/// other missing string, flag or list is empty or false. A missing number is never read as 0, so declare it optional.
+package protocol APIObject: Codable, Sendable {
+    init()
+}
+
+extension APIObject {
+    package init(json: JSON) { self = (try? json.decoded()) ?? Self() }
+}
+
+extension JSON {
+    fileprivate func decoded<Value: Decodable>() throws -> Value {
+        if Value.self == JSON.self, let value = self as? Value { return value }
+        if Value.self == String.self, let value = text as? Value { return value }
+        if Value.self == Bool.self, let value = (bool == true) as? Value { return value }
+        if let list = Value.self as? any DecodableList.Type, let value = list.init(json: self) as? Value {
+            return value
+        }
+        guard let number = Value.self as? any BinaryInteger.Type else { return try Value(from: Object(json: self)) }
+        guard let integer, let value = number.init(exactly: integer) as? Value else { throw Unreadable() }
+        return value
+    }
+}
+
+private struct Unreadable: Error {}
+
+private protocol DecodableList { init(json: JSON) }
+
+extension Array: DecodableList where Element: Decodable {
+    fileprivate init(json: JSON) { self = (json.array ?? []).compactMap { try? $0.decoded() as Element } }
+}
+
+private struct Object: Decoder {
+    let json: JSON
+    var codingPath: [any CodingKey] { [] }
+    var userInfo: [CodingUserInfoKey: Any] { [:] }
+
+    func container<Key>(keyedBy: Key.Type) -> KeyedDecodingContainer<Key> { .init(Fields<Key>(json: json)) }
+    func unkeyedContainer() throws -> any UnkeyedDecodingContainer { throw Unreadable() }
+    func singleValueContainer() throws -> any SingleValueDecodingContainer { throw Unreadable() }
+}
+
+private struct Fields<Key: CodingKey>: KeyedDecodingContainerProtocol {
+    let json: JSON
+    var codingPath: [any CodingKey] { [] }
+    var allKeys: [Key] { if case .object(let all) = json { all.keys.compactMap(Key.init(stringValue:)) } else { [] } }
+
+    func contains(_ key: Key) -> Bool { json[key.stringValue] != nil }
+    func decodeNil(forKey key: Key) -> Bool { json[key.stringValue] == .null }
+    func decode<T: Decodable>(_: T.Type, forKey key: Key) throws -> T { try (json[key.stringValue] ?? .null).decoded() }
+    // A value that is not a number in range is unknown, and does not make the other fields unreadable.
+    func decodeIfPresent(_ type: Int.Type, forKey key: Key) -> Int? { try? decode(type, forKey: key) }
+    func decodeIfPresent(_ type: Int64.Type, forKey key: Key) -> Int64? { try? decode(type, forKey: key) }
+    func decodeIfPresent(_ type: UInt16.Type, forKey key: Key) -> UInt16? { try? decode(type, forKey: key) }
+    func decodeIfPresent(_ type: UInt64.Type, forKey key: Key) -> UInt64? { try? decode(type, forKey: key) }
+
+    func nestedContainer<K>(keyedBy: K.Type, forKey: Key) throws -> KeyedDecodingContainer<K> { throw Unreadable() }
+    func nestedUnkeyedContainer(forKey: Key) throws -> any UnkeyedDecodingContainer { throw Unreadable() }
+    func superDecoder() throws -> any Decoder { throw Unreadable() }
+    func superDecoder(forKey: Key) throws -> any Decoder { throw Unreadable() }
+}
