@@ -1,4 +1,4 @@
-/// The nodes and the login that environment variables give to commands. An empty variable counts as unset.
+/// The node addresses and the login from environment variables. An empty variable counts as unset.
 package struct ClientEnvironment: Sendable {
     package static let variables = ["WARREN_NODE", "WARREN_USER", "WARREN_PASSWORD_FILE"]
 
@@ -6,7 +6,7 @@ package struct ClientEnvironment: Sendable {
     package let nodes: String?
     package private(set) var user: String?
     package private(set) var passwordFile: String?
-    /// Whether the variables have a login that is meant for other nodes than the command's.
+    /// Whether the variables' login is not used, because the command addresses nodes that `WARREN_NODE` does not list.
     package private(set) var withholdsLogin = false
 
     /// Keeps only the parts of the login that are meant for the nodes and the user that the command's options name.

@@ -2,7 +2,7 @@ import ManagementFormat
 import Primitives
 
 extension ClusterReport {
-    /// The number of columns that the text fits in, unless names are long.
+    /// The width of the text in columns. Long names can exceed it.
     private static let width = 100
 
     /// Tables, notes, the remaining fault tolerance and, in the last line, the verdict.

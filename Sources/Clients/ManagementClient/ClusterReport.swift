@@ -27,7 +27,7 @@ package struct ClusterReport: Sendable {
         case page(QueuePage.Paging)
     }
 
-    /// - Parameters: the API's answers at these paths, and the queues to show (all by default).
+    /// Takes the API's responses. `page` has the queues to show, which are all queues by default.
     package init(overview: JSON, nodes: [JSON], queues: [JSON], page: QueuePage? = nil) {
         answers = (overview, nodes)
         self.overview = ClusterOverview(json: overview)
@@ -37,7 +37,7 @@ package struct ClusterReport: Sendable {
     }
 
     package init(_ client: ManagementClient, showing extent: Extent) async throws(ManagementFailure) {
-        // The history is only shown together with queues.
+        // The metrics history is shown only together with queues.
         let query = if case .noQueues = extent { "" } else { ClusterTrends.query }
         var report = try await ClusterReport.fetch(client, query: query)
         // A fault may have begun since the node was chosen.
@@ -56,7 +56,7 @@ package struct ClusterReport: Sendable {
         if case .page(let wish) = extent { page = try await QueuePage.ask(client, wish, of: leaders.count) }
     }
 
-    /// Adds the replicas that lack messages, failed links, parked messages and the queues that need one zone.
+    /// Adds incomplete replicas, failed links, parked messages and the queues that depend on a single zone.
     package mutating func addHealth(_ client: ManagementClient) async throws(ManagementFailure) {
         guard !view.isIsolated else { return }
         do {
@@ -86,7 +86,7 @@ package struct ClusterReport: Sendable {
 
     package var reachesAllNodes: Bool { view.unreachable.isEmpty }
 
-    /// A sentence that says whose view this is, if the node that was asked is cut off from the majority.
+    /// A warning that this is one node's view, if that node is cut off from the majority.
     package var caveat: String? { view.caveat.map { $0 + "." } }
 
     private var unreadyNodes: [String] { nodes.filter { $0.not_ready != nil }.map(\.name) }
@@ -126,7 +126,6 @@ package struct ClusterReport: Sendable {
     /// Nil if the node that was asked cannot know.
     package var faultTolerance: Int? { view.faultTolerance(of: replicas(with: page.queues.filter(\.isReplicated))) }
 
-    /// A summary in one line.
     package var verdict: String { ((isHealthy ? [healthySummary] : problems) + warnings).joined(separator: "; ") }
 
     private var healthySummary: String {
@@ -137,7 +136,7 @@ package struct ClusterReport: Sendable {
     }
 
     private var problems: [String] {
-        // An isolated node knows nothing about the other nodes, or about who leads the queues.
+        // An isolated node knows neither the state of the other nodes nor the leaders of the queues.
         if let caveat = view.caveat { return [caveat] }
         let names = view.names
         var parts: [String] = []
@@ -163,7 +162,7 @@ package struct ClusterReport: Sendable {
         return parts
     }
 
-    /// What needs attention although the cluster is healthy.
+    /// Conditions that need attention, but do not make the cluster unhealthy.
     var warnings: [String] {
         let count = failedShovels + failedFederationLinks
         return alarmClauses + copyClauses + zoneClauses

@@ -1,13 +1,13 @@
 import ManagementFormat
 
-/// The last minutes of a whole cluster, as `warren status` and `warren top` show them.
+/// Sparklines of the cluster's message count and rates, for `warren status` and `warren top`.
 enum ClusterTrends {
     private static let step = 15
 
     /// The query parameters for `/api/overview`.
     static var query: String { Sparkline.query("lengths", step: step) + "&" + Sparkline.query("msg_rates", step: step) }
 
-    /// Nil where the node keeps no history, or while it is too short to give a rate.
+    /// Returns nil if the node keeps no metrics history, or has too few samples for a rate.
     static func table(_ overview: ClusterOverview) -> TextTable? {
         let rows: [(String, Sparkline?)] = [
             ("messages", Sparkline(overview.queue_totals?["messages_details"], step: step)),

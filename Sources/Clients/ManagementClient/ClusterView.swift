@@ -18,11 +18,11 @@ struct ClusterView: Sendable {
 
     var unreachable: [String] { nodes.filter { !$0.running }.map(\.name) }
 
-    /// Whether the observer has lost peers and cannot serve, so that the others may know better.
+    /// Whether the observer has lost peers and is not ready. Other nodes may then have a more accurate view.
     var isIsolated: Bool { !unreachable.isEmpty && nodes.contains { $0.name == observer && $0.not_ready != nil } }
 
-    /// Whether a peer that still counts as running did not answer the observer. That is how the first moments of a
-    /// fault look, before the failure detector has noticed it.
+    /// Whether a peer that still counts as running did not answer the observer. This happens in the first moments of a
+    /// fault, before the failure detector notices it.
     var hasSilentPeers: Bool { nodes.contains { $0.cluster_links != nil } && nodes.contains(where: \.isSilent) }
 
     /// Whether the observer is in working contact with a majority of the metadata's voters.
@@ -31,7 +31,7 @@ struct ClusterView: Sendable {
         return !isIsolated && voters.count { $0.running && !$0.isSilent } > voters.count / 2
     }
 
-    /// A node's part in the metadata group. Voters are marked only if some nodes do not vote.
+    /// A node's role in the metadata group. Voters are marked only if some nodes do not vote.
     func metadataRole(of node: NodeStatus) -> String {
         if node.cluster_leader { return "leader" }
         return node.isMetadataVoter && !nodes.allSatisfy(\.isMetadataVoter) ? "voter" : ""
@@ -55,7 +55,7 @@ struct ClusterView: Sendable {
         return state == .down && (isIsolated || !witnesses(of: node.name).isEmpty) ? .unreachable : state
     }
 
-    /// Whose view this is, if it may be misleading. The sentence has no final period.
+    /// A warning, without a final period, that the view of an isolated observer may be misleading.
     var caveat: String? {
         guard isIsolated else { return nil }
         return "\(names[observer]) cannot reach \(names.list(unreachable, "or")); "

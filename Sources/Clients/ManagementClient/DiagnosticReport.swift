@@ -1,7 +1,7 @@
 package import ManagementFormat
 
-/// What `warren diagnose` saves: each node's status, events and configuration, and the cluster as the asked nodes
-/// see it.
+/// The report of `warren diagnose`: each node's status, events and configuration, and the view of the cluster from each
+/// node that was queried.
 ///
 /// A node answers for all peers that it reaches. The addresses that nodes advertise are never asked, because from the
 /// operator's machine they may lead to another broker, which must not get the password.
@@ -25,7 +25,7 @@ package struct DiagnosticReport: Sendable {
         (["health", "checks", "ready-to-serve-clients"], ""),
     ]
 
-    /// The parts that are known of each node, by its name.
+    /// The parts collected so far, by node name.
     private var nodes: [String: [String: JSON]] = [:]
     private var views: [JSON] = []
     private var errors: [String] = []
@@ -80,7 +80,7 @@ package struct DiagnosticReport: Sendable {
         views.append(.object(view))
     }
 
-    /// Stores what an answer says about single nodes, and returns what belongs to the asked node's view.
+    /// Stores the per-node parts of a response, and returns the part that belongs to the queried node's view.
     private mutating func record(_ answer: JSON, of name: String) -> JSON? {
         let items = answer.array ?? []
         switch name {

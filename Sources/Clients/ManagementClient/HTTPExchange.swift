@@ -8,18 +8,17 @@ struct HTTPExchange: Sendable {
     /// Path and query, percent-encoded.
     var path: String
     var headers: HTTPHeaders
-    /// Sent when it is not empty.
     var body: ByteBuffer
     var contentType = "application/json"
 
     static let connectTimeout = TimeAmount.seconds(1)
-    /// The largest answer taken, in bytes.
+    /// The maximum size of a response, in bytes.
     static let answerLimit = 256 << 20
 
     /// Sends the request on a connection of its own.
     ///
     /// - Parameters:
-    ///   - tls: for a node that speaks HTTPS.
+    ///   - tls: the TLS context, if the node uses HTTPS.
     ///   - limit: how long the node may be silent once it has accepted the connection.
     func run(
         at node: NodeAddress, tls: TLSClient?, silence limit: TimeAmount, on loop: any EventLoop
@@ -57,7 +56,7 @@ struct HTTPExchange: Sendable {
     }
 }
 
-/// Why a node did not answer. The text follows the node's address.
+/// Why a node did not answer. In messages, the description follows the node's address.
 enum HTTPExchangeFailure: Error, CustomStringConvertible {
     /// The connection was refused or timed out.
     case notAccepted(String)
@@ -97,7 +96,6 @@ enum HTTPExchangeFailure: Error, CustomStringConvertible {
         }
     }
 
-    /// Whether the node may have executed the request.
     var mayBeDone: Bool {
         switch self {
         case .notAccepted, .notAsked: false

@@ -1,19 +1,19 @@
 import Networking
 
-/// One request to whichever of several nodes answers it.
+/// Sends a request to several nodes in turn, and uses the first response.
 ///
-/// A node that does not accept is passed over. While one that has accepted is silent, the next is asked as well: the
-/// first may be slow or stand still, and only an answer tells.
+/// A node that refuses the connection is skipped. If a node accepts but stays silent, the next node is asked too,
+/// because a slow node cannot be told from a stalled one.
 struct HedgedRequest: Sendable {
     var ask: @Sendable (NodeAddress) async throws(HTTPExchangeFailure) -> HTTPResponse
     /// The delay before the next node is also asked. Nil for a non-idempotent request, which goes only to the first
     /// node that accepts the connection.
     var hedgeDelay: Duration?
-    /// Told of the nodes that have not answered after a while.
+    /// Called with the nodes that have not answered after `silence`.
     var onSilence: (@Sendable ([NodeAddress]) -> Void)?
 
     enum Outcome: Sendable {
-        /// - Parameter mayBeRepeated: another node may have done the same before.
+        /// - Parameter mayBeRepeated: whether another node may also have executed the request.
         case answered(NodeAddress, HTTPResponse, mayBeRepeated: Bool)
         /// Why each node did not answer.
         case failed([String])
@@ -30,7 +30,6 @@ struct HedgedRequest: Sendable {
     /// The delay before `onSilence` is called.
     private static let silence = Duration.seconds(5)
 
-    /// Asks the nodes in their order.
     func run(_ nodes: [NodeAddress]) async -> Outcome {
         await withTaskGroup(of: Turn.self) { group in
             defer { group.cancelAll() }

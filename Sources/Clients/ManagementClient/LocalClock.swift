@@ -19,8 +19,8 @@ package struct LocalClock: Sendable {
 
     /// Parses a time. Returns nil for text in none of the accepted forms, and for a time before 1970.
     ///
-    /// A time of day is the most recent one. If `start` is given, it ends a range instead, and lies on the day of that
-    /// start or early on the next.
+    /// A time of day means its most recent occurrence. If `start` is given, the time ends a range instead, and lies on
+    /// the day of `start` or early on the next day.
     package func time(_ text: String, endingRangeFrom start: Int64? = nil) -> Int64? {
         if text == "now" { return now }
         if let age = LocalClock.duration(text) { return max(now - age, 0) }

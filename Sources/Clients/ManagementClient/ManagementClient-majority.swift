@@ -8,7 +8,7 @@ extension ManagementClient {
     /// Longer than a node waits for its peers or for an election.
     private static let surveyTimeout = Duration.seconds(2)
 
-    /// What one node revealed about its place in the cluster.
+    /// One node's view of its own connectivity.
     private struct NodeReachability: Sendable {
         var address: NodeAddress
         var isInMajority = false
@@ -28,7 +28,7 @@ extension ManagementClient {
             } catch .unreachable, .refused(status: 503, _) {
                 continue
             } catch {
-                // The command's own request reports other errors better.
+                // Other errors are left to the command's own request, which reports them better.
             }
             prefer(address)
             return nil
@@ -36,7 +36,7 @@ extension ManagementClient {
         return await preferBestConnected()
     }
 
-    /// Asks all nodes whom they reach, and directs the following requests to the best connected one.
+    /// Asks each node which peers it reaches, and directs the following requests to the best connected node.
     ///
     /// - Returns: as for `preferMajority()`.
     @discardableResult

@@ -8,13 +8,12 @@ import Primitives
 package import StreamLog
 
 package enum ManagementFailure: Error, CustomStringConvertible {
-    /// No node answered; one line for each with the reason.
+    /// No node answered. There is one reason for each node.
     case unreachable([String])
-    /// User or password are wrong, or the user is no management user.
+    /// The user name or password is wrong, or the user has no management tag.
     case unauthorized(NodeAddress)
-    /// Another status than 2xx: the reason as the node gave it.
+    /// The node responded with a status other than 2xx.
     case refused(status: Int, reason: String)
-    /// The response does not have the expected format.
     case malformed(String)
 
     package var description: String {
@@ -30,14 +29,14 @@ package enum ManagementFailure: Error, CustomStringConvertible {
     }
 }
 
-/// Speaks to the management API of the first node that answers, and stays with that node.
+/// A client of the management API. It uses the first node that answers, and stays with that node.
 package actor ManagementClient {
     private var nodes: [NodeAddress]
-    /// The user who asks; empty with a token.
+    /// The user name; empty with a token.
     package nonisolated let user: String
     private let authorization: String
     private let trust: ServerTrust
-    /// Made for the first node that speaks HTTPS.
+    /// Created when the first HTTPS node is used.
     private var tls: TLSClient?
     /// One thread for all clients of the process.
     private static let loop: any EventLoop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
@@ -54,7 +53,7 @@ package actor ManagementClient {
         /// A non-idempotent request, which must reach only one node.
         case once
 
-        /// How long a node is silent before the next is asked as well. A change may have to wait for an election.
+        /// How long to wait before also asking the next node. A change may have to wait for an election.
         var hedgeDelay: Duration? {
             switch self {
             case .none: .seconds(1)
@@ -120,7 +119,7 @@ package actor ManagementClient {
         return String(decoding: try await run(exchange, .none), as: UTF8.self)
     }
 
-    /// Returns the first of the nodes to show Warren's console. No login is sent, because any program may listen there.
+    /// Returns the first node that serves Warren's console. No login is sent, because any program may listen there.
     package static func firstWarren(among nodes: [NodeAddress], within limit: Duration) async -> NodeAddress? {
         await withTaskGroup(of: NodeAddress?.self) { group in
             defer { group.cancelAll() }
@@ -147,7 +146,7 @@ package actor ManagementClient {
         return try await get(path).array ?? []
     }
 
-    /// Nil when the list changed meanwhile, so that something may have gone from one page to another.
+    /// Returns nil if the list changed between requests, because an item may then have moved to another page.
     private func pages(of path: [String]) async throws(ManagementFailure) -> [JSON]? {
         var items: [JSON] = []
         var count: JSON?
@@ -206,7 +205,7 @@ package actor ManagementClient {
 
     /// The definitions of a cluster, or of one virtual host.
     ///
-    /// - Parameter isCurrent: refused with 503 by a node that cannot say whether it has heard of all changes.
+    /// - Parameter isCurrent: makes a node respond with 503 unless it can confirm that its metadata is up to date.
     package func definitions(of vhost: String?, isCurrent: Bool = false) async throws(ManagementFailure) -> JSON {
         let path = ["definitions"] + [vhost].compactMap { $0 }
         let query = isCurrent ? Queries.current : ""
@@ -216,7 +215,7 @@ package actor ManagementClient {
     /// The nodes, in the order in which they are asked.
     package var addresses: [NodeAddress] { nodes }
 
-    /// Asks this node first from now on. Those before it come last, as they may be back when the others fail.
+    /// Asks this node first from now on. The nodes before it move to the end, because they may recover.
     func prefer(_ node: NodeAddress) {
         if let index = nodes.firstIndex(of: node) { nodes = Array(nodes[index...] + nodes[..<index]) }
     }
@@ -233,12 +232,9 @@ package actor ManagementClient {
         }
     }
 
-    /// Asks the next node first from now on, because the current one cannot help.
     func passOver() { nodes = Array(nodes.dropFirst() + nodes.prefix(1)) }
 
-    /// A client for each node that this one asks.
-    ///
-    /// - Parameter limit: as for `client`.
+    /// Returns a single-node client for each node. `limit` can only shorten the response timeout.
     func clients(silenceLimit limit: Duration) -> [ManagementClient] {
         nodes.map { ManagementClient($0, user, authorization, trust, silenceLimit: min(limit, silenceLimit)) }
     }
@@ -263,11 +259,8 @@ package actor ManagementClient {
         return (lines("kept"), lines("skipped"))
     }
 
-    /// A client that asks one node only.
-    ///
-    /// - Parameters:
-    ///   - address: its HTTP port, as `host:port`; the scheme is that of the nodes that this client asks.
-    ///   - limit: how long it may be silent, where this client has no shorter limit.
+    /// Returns a client for the single node at `host:port`, with this client's URL scheme. `limit` can only shorten the
+    /// response timeout.
     package func client(for address: String, silenceLimit limit: Duration) -> ManagementClient? {
         let scheme = nodes.first?.isEncrypted ?? false ? "https" : "http"
         return NodeAddress("\(scheme)://\(address)").map {
@@ -275,7 +268,7 @@ package actor ManagementClient {
         }
     }
 
-    /// A part of an image of a queue; see `Backups`.
+    /// Reads a part of a queue's backup image; see `Backups`.
     func image(_ path: [String], from position: UInt64) async throws(ManagementFailure) -> [UInt8] {
         try await ask(.GET, path, query: "from=\(position)", .change)
     }
@@ -306,7 +299,7 @@ package actor ManagementClient {
         return try await ManagementClient.decode(run(exchange, .change))
     }
 
-    /// Whether a health check passes; the reason when it does not.
+    /// Runs a health check, and returns the reason if it fails.
     package func check(_ path: [String]) async throws(ManagementFailure) -> (isOk: Bool, reason: String) {
         do {
             _ = try await ask(.GET, ["health", "checks"] + path, .none)
@@ -319,14 +312,14 @@ package actor ManagementClient {
     /// - Parameters:
     ///   - query: the condition, such as `if-unused=true`; as for `get`.
     ///   - isOnce: as for `post`.
-    /// - Returns: the answer, null for none.
+    /// - Returns: the response, or null if it is empty.
     @discardableResult
     package func delete(_ path: [String], query: String, isOnce: Bool = false) async throws(ManagementFailure) -> JSON {
         let answer = try await ask(.DELETE, path, query: query, isOnce ? .once : .change)
         return answer.isEmpty ? .null : try ManagementClient.decode(answer)
     }
 
-    /// The ports on which the node that is asked should listen, ascending.
+    /// The ports on which the queried node should listen, in ascending order.
     package func listenerPorts() async throws(ManagementFailure) -> [Int] {
         let overview = try await overview()
         return Set((overview.listeners ?? []).filter { $0.node == overview.node ?? "" }.map(\.port)).sorted()
@@ -357,7 +350,7 @@ package actor ManagementClient {
                 headers: ["authorization": authorization], body: ByteBuffer(string: body)), effect)
     }
 
-    /// - Throws: for an empty part: without it the path would name something else.
+    /// - Throws: if a component is empty, because the path would then name another resource.
     private static func path(_ path: [String], query: String = "") throws(ManagementFailure) -> String {
         guard !path.contains("") else { throw .refused(status: 400, reason: "a name must not be empty") }
         return "/api/" + path.map(\.percentEncoded).joined(separator: "/") + (query.isEmpty ? "" : "?" + query)
@@ -415,7 +408,7 @@ package actor ManagementClient {
         return context
     }
 
-    /// The reason in a refusal: RabbitMQ's `reason`, or the framework's `error.message`.
+    /// Extracts the reason from an error response: RabbitMQ's `reason`, or Hummingbird's `error.message`.
     static func reason(in body: [UInt8]) -> String {
         guard let value = try? decode(body) else { return "" }
         let reason = value["reason"]?.string ?? value["error"]?["message"]?.string ?? value["error"]?.string ?? ""

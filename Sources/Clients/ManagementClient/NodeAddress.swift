@@ -1,8 +1,8 @@
 import Primitives
 
-/// Where a node's HTTP port is, as `--node` takes it: `http://host:port`, `https://host:port` or `host:port`.
+/// A node's HTTP address in the form of `--node`: `http://host:port`, `https://host:port` or `host:port`.
 package struct NodeAddress: Hashable, Sendable, CustomStringConvertible {
-    /// A name or an address; an IPv6 address without its brackets.
+    /// A host name or an IP address. An IPv6 address has no brackets.
     package let host: String
     /// By default 15672, or 15671 for HTTPS: the ports of RabbitMQ's management API.
     package let port: Int

@@ -12,7 +12,7 @@ package struct NodeNames: Sendable {
 
     package subscript(name: String) -> String { (short[name] ?? name).printable }
 
-    /// An enumeration such as "a, b and c".
+    /// Joins the names, as in "a, b and c".
     package func list(_ names: [String], _ conjunction: String = "and") -> String {
         names.map { self[$0] }.listed(conjunction)
     }

@@ -3,14 +3,14 @@ import ManagementFormat
 /// The state of a node according to `/api/nodes`.
 enum NodeState: Hashable {
     case up, down
-    /// The node that was asked does not reach it, but it may be running. See `ClusterView.state(of:)`.
+    /// The observer cannot reach the node, which may still be running. See `ClusterView.state(of:)`.
     case unreachable
     case drained
-    /// It lost its data directory, and has restored its replicas of `whole` queues so far.
+    /// The node lost its data directory. `whole` of its queue replicas have caught up so far.
     case rejoining(whole: Int?, of: Int?)
-    /// It has no connection to some other running node.
+    /// The node has no peer link to some other running node.
     case unlinked
-    /// It cannot serve for another reason, which is in `not_ready`.
+    /// The node cannot serve for another reason, which is in `not_ready`.
     case unready
 
     init(_ node: NodeStatus) {

@@ -2,10 +2,10 @@ import Foundation
 package import ManagementFormat
 
 package enum ObjectListing {
-    /// A row for each object, with these members.
+    /// A row for each object, with a column for each of `members`.
     package static func table(_ objects: [JSON], _ members: [String]) -> String {
         var table = TextTable(members)
-        // A consumer describes its queue and its channel by objects, of which a cell has room only for the name.
+        // These fields of a consumer are objects. Their cells show only the name.
         let references = ["queue", "channel_details"]
         for object in objects {
             table.append(

@@ -1,6 +1,6 @@
 package import ManagementFormat
 
-/// What the commands say about parked messages.
+/// Notes about parked messages, which are dead letters that their source queue still holds.
 package enum ParkedMessages {
     package static let advice =
         "'warren queue browse QUEUE --parked' lists parked messages; 'warren queue requeue', 'move' and 'remove' "

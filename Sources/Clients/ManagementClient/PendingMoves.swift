@@ -1,11 +1,11 @@
 import ManagementFormat
 import Primitives
 
-/// The changes of replicas that have not finished, according to `/api/warren/moves`.
+/// The unfinished replica moves, according to `/api/warren/moves`.
 package struct PendingMoves: Sendable, CustomStringConvertible {
     private let answer: JSON
 
-    /// Returns nil if there are none, or if the node's release cannot tell.
+    /// Returns nil if no move is pending, or if the node's release does not report moves.
     package init?(_ client: ManagementClient, for queue: (vhost: String, name: String)?) async throws(ManagementFailure)
     {
         let query = queue.map { "vhost=\($0.vhost.percentEncoded)&name=\($0.name.percentEncoded)" }
@@ -20,7 +20,7 @@ package struct PendingMoves: Sendable, CustomStringConvertible {
 
     private var count: Int64 { answer["count"]?.integer ?? 0 }
 
-    /// Whether none of them can finish until a node returns.
+    /// Whether every move is waiting for a node to return.
     package var isBlocked: Bool { answer["blocked_count"]?.integer == count }
 
     package func hasAdvanced(since earlier: PendingMoves?) -> Bool {

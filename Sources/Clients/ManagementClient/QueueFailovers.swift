@@ -4,7 +4,7 @@ import Primitives
 
 /// What `warren queue failovers` shows: the recent changes of a queue's leader, oldest first.
 package struct QueueFailovers: Sendable {
-    /// Each timeline with short node names, and the form in which the node sent it.
+    /// Each timeline with short node names, and its original JSON.
     package let all: [(timeline: FailoverTimeline, json: JSON)]
 
     private static let columns = 100

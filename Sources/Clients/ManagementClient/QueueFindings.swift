@@ -7,8 +7,7 @@ package struct QueueFindings: Sendable {
 
     package init(_ json: JSON) { self.json = json }
 
-    /// - Parameter path: that of the queue.
-    /// - Throws: 404 only where there is no such queue.
+    /// - Throws: 404 only if there is no such queue.
     package init(_ client: ManagementClient, queue path: [String]) async throws(ManagementFailure) {
         if let answer = try await client.getIfThere(path + ["why"]) {
             json = answer
@@ -26,7 +25,7 @@ package struct QueueFindings: Sendable {
         return (json["findings"]?.array ?? []).contains { causes.contains($0["cause"]?.text ?? "") }
     }
 
-    /// A line for each finding, the gravest first, in this machine's time.
+    /// One line for each finding, the most serious first, with times in the local time zone.
     package var text: String {
         text(now: Int64(Date().timeIntervalSince1970)) {
             TimeZone.current.secondsFromGMT(for: Date(timeIntervalSince1970: Double($0)))
@@ -35,7 +34,7 @@ package struct QueueFindings: Sendable {
 
     /// - Parameters:
     ///   - now: seconds since 1970.
-    ///   - offset: the seconds that the reader's clock is ahead of UTC at such a time.
+    ///   - offset: returns the local time zone's offset from UTC at a given time, in seconds.
     package func text(now: Int64, offset: (Int64) -> Int) -> String {
         func local(_ seconds: Int64) -> (day: Substring, minute: Substring) {
             let shifted = Date(timeIntervalSince1970: Double(seconds) + Double(offset(seconds)))

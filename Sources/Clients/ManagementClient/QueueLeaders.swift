@@ -3,9 +3,9 @@ import ManagementFormat
 /// The number of queues that each node leads, and the queues without a leader.
 struct QueueLeaders: Sendable {
     let count: Int
-    /// By the names of the nodes.
+    /// The number of led queues, by node name.
     let leads: [String: Int]
-    /// Replicated queues without a leader that runs.
+    /// The replicated queues that have no running leader.
     let leaderless: [String]
 
     init(queues: [QueueSummary], nodes: [NodeStatus]) {
@@ -23,7 +23,7 @@ struct QueueLeaders: Sendable {
         leaderless = (answer["without_leader"]?.array ?? []).map(\.text)
     }
 
-    /// Asks the API for the sums; a node of an older release for all queues.
+    /// Requests the totals. If the node's release lacks that route, lists all queues instead.
     static func ask(_ client: ManagementClient, nodes: [NodeStatus]) async throws(ManagementFailure) -> Self {
         if let answer = try await client.getIfThere(["warren", "leaders"]) { return QueueLeaders(answer) }
         return QueueLeaders(queues: try await client.list(["queues"]).map(QueueSummary.init(json:)), nodes: nodes)

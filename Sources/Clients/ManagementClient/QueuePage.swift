@@ -3,7 +3,6 @@ package import ManagementFormat
 /// A page of queues, each with its length history.
 package struct QueuePage: Sendable {
     package struct Paging: Hashable, Sendable {
-        /// The most that the API puts on a page.
         package static let largestSize = 500
 
         /// From 1. A number beyond the last page selects the last page.
@@ -19,13 +18,12 @@ package struct QueuePage: Sendable {
             self.order = order
         }
 
-        /// At least 1.
         func pages(for queues: Int) -> Int { max(1, (queues + size - 1) / size) }
 
         package var query: String {
             var parts = ["page=\(number)", "page_size=\(size)", Sparkline.query("lengths", step: QueuePage.step)]
             if let first = order?.members.first {
-                // An older release does not know `most`, and comes close with the other two.
+                // An older release ignores `most`. For it, `sort` and `sort_reverse` give nearly the same order.
                 parts += [
                     "most=" + (order?.members ?? []).joined(separator: ","), "sort=\(first)", "sort_reverse=true",
                 ]
@@ -42,7 +40,7 @@ package struct QueuePage: Sendable {
     /// The queues as the node sent them.
     let json: [JSON]
     let queues: [QueueSummary]
-    /// Which page it is; nil for all queues at once.
+    /// Nil if the page holds all queues.
     let paging: Paging?
 
     package init(_ queues: [JSON], paging: Paging? = nil) {
@@ -51,7 +49,7 @@ package struct QueuePage: Sendable {
         self.paging = paging
     }
 
-    /// - Parameter total: how many queues there were a moment ago.
+    /// - Parameter total: the number of queues in the previous response.
     static func ask(_ client: ManagementClient, _ wish: Paging, of total: Int) async throws(ManagementFailure) -> Self {
         var wish = wish
         wish.number = min(wish.number, wish.pages(for: total))
@@ -59,7 +57,7 @@ package struct QueuePage: Sendable {
         do {
             answer = try await client.get(["queues"], query: wish.query)
         } catch .refused(status: 400, _) where wish.number > 1 {
-            // Queues were deleted in that moment.
+            // Queues were deleted since `total` was read, so the page no longer exists.
             wish.number = 1
             answer = try await client.get(["queues"], query: wish.query)
         }

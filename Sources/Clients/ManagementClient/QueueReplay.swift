@@ -1,6 +1,6 @@
 package import ManagementFormat
 
-/// The client's side of a replay: it fixes the range, and then has nodes publish it step by step.
+/// The client side of a replay. It resolves the range once, and then has the nodes publish it in steps.
 package struct QueueReplay: Sendable {
     /// How often a step is attempted while the cluster is unavailable. Repeating a step stores nothing twice.
     private static let attempts = 10
@@ -14,7 +14,7 @@ package struct QueueReplay: Sendable {
     package let startOffset: Int64
     package let endOffset: Int64
     package private(set) var nextOffset: Int64
-    /// The messages that were published, that could not be converted, and that retention removed before their turn.
+    /// The numbers of messages that were published, that could not be converted, and that retention removed first.
     package private(set) var published: Int64 = 0
     package private(set) var skipped: Int64 = 0
     package private(set) var removed: Int64
@@ -62,7 +62,6 @@ package struct QueueReplay: Sendable {
         return answer["blocked"]?.string
     }
 
-    /// The range and the counts so far.
     package var json: JSON {
         [
             "id": .integer(id), "destination": .string(destination), "start_offset": .integer(startOffset),

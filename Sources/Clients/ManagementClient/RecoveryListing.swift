@@ -4,10 +4,10 @@ package import ManagementFormat
 package struct RecoveryListing: Sendable {
     package let json: JSON
 
-    /// - Parameter json: what `/api/nodes/NAME/recovery` answered.
+    /// - Parameter json: the response of `/api/nodes/NAME/recovery`.
     package init(_ json: JSON) { self.json = json }
 
-    /// Asks the API about the node that answers.
+    /// Requests the recovery report of the node that answers.
     package init(_ client: ManagementClient) async throws(ManagementFailure) {
         let node = try await client.overview().node ?? ""
         json = try await client.get(["nodes", node, "recovery"])
@@ -17,7 +17,7 @@ package struct RecoveryListing: Sendable {
         (json["metadata"].map { [$0] } ?? []) + (json["queues"]?.array ?? [])
     }
 
-    /// Whether everything that the start found is applied.
+    /// Whether every Raft group has applied the entries that were on disk at startup.
     package var isCaughtUp: Bool { rows.allSatisfy { $0["caught_up"]?.bool == true } }
 
     package var text: String {
@@ -50,7 +50,7 @@ package struct RecoveryListing: Sendable {
             """
     }
 
-    /// A row for the metadata, where a queue's name would stand, and one for each queue.
+    /// One row for the metadata, and one for each queue.
     package var table: String {
         var table = TextTable([
             "queue", "vhost", "entries", "bytes", "snapshot", "snapshot bytes", "replayed", "missing", "damaged",
@@ -69,7 +69,7 @@ package struct RecoveryListing: Sendable {
         return table.text
     }
 
-    /// One line: what is behind, or that nothing is.
+    /// One line that names the Raft groups that are still catching up, if any.
     package var verdict: String {
         let behind = rows.filter { $0["caught_up"]?.bool != true }
         guard !behind.isEmpty else { return "everything found is applied" }

@@ -1,11 +1,11 @@
 package import Primitives
 
 package enum ServerTrust: Hashable, Sendable {
-    /// Those signed by an authority that the system trusts.
+    /// Accepts certificates signed by a CA that the system trusts.
     case system
-    /// Those signed by an authority in a PEM file.
+    /// Accepts certificates signed by a CA in a PEM file.
     case authorities(file: String)
-    /// All. The connection is encrypted, but the server is not authenticated.
+    /// Accepts any certificate. The connection is encrypted, but the server is not authenticated.
     case anybody
 
     package var options: ClientTLSOptions {

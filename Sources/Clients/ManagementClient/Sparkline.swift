@@ -9,10 +9,10 @@ package struct Sparkline: Sendable {
     package let values: [Double?]
 
     /// - Parameters:
-    ///   - details: the figure's `…_details`.
-    ///   - step: the seconds between samples that were asked for.
-    ///   - isCounter: then it shows what the figure grew by in a second.
-    /// - Returns: nil from a node that keeps no history.
+    ///   - details: the metric's `…_details` object.
+    ///   - step: the requested interval between samples, in seconds.
+    ///   - isCounter: whether to show the metric's growth per second instead of its value.
+    /// - Returns: nil if the node keeps no metrics history.
     package init?(_ details: JSON?, step: Int, isCounter: Bool = false) {
         guard let listed = details?["samples"]?.array else { return nil }
         var samples: [(time: Double, value: Double)] = []
@@ -46,8 +46,8 @@ package struct Sparkline: Sendable {
 
     private static let bars: [Character] = ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"]
 
-    /// The newest steps, a character each, from zero to the highest of them. Only zero is the lowest bar, so that a
-    /// trickle is not taken for a standstill; a space is a time without a sample.
+    /// Draws one character for each of the newest steps, scaled from zero to their maximum. Only zero gets the lowest
+    /// bar, so that a low rate does not look idle. A step without a sample is a space.
     package func text(width: Int = .max) -> String {
         let shown = values.suffix(max(0, width))
         let highest = shown.compactMap { $0 }.max() ?? 0

@@ -1,10 +1,10 @@
 package import ManagementFormat
 
-/// What would have no quorum if a node stopped, and why.
+/// The Raft groups that would have no quorum if a node stopped, with the blocking reasons.
 package struct StopReport: Sendable {
     private let answer: JSON
 
-    /// Asks the node. Only the names of queues need a login.
+    /// The request needs a login only with `namingQueues`.
     package init(_ client: ManagementClient, namingQueues: Bool = false) async throws(ManagementFailure) {
         answer = try await client.get(["warren", "stop-obstacles"] + (namingQueues ? ["queues"] : []))
     }

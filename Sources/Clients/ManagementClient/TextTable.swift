@@ -2,13 +2,12 @@
 package struct TextTable: Sendable {
     private var rows: [[String]]
 
-    /// - Parameter headings: one for each column.
     package init(_ headings: [String]) { rows = [headings] }
 
-    /// - Parameter cells: one for each column; characters that are not printed (line ends and such) become spaces.
+    /// Appends a row. Control characters in its cells become spaces.
     package mutating func append(_ cells: [String]) { rows.append(cells.map(\.printable)) }
 
-    /// Lines without spaces at their ends.
+    /// The table's lines, without trailing spaces.
     package var text: String {
         var widths: [Int] = []
         for row in rows {
@@ -39,7 +38,7 @@ extension Optional where Wrapped: BinaryInteger {
 }
 
 extension String {
-    /// With spaces in place of control characters: clients choose names, and must not steer an operator's terminal.
+    /// The string with spaces for control characters, so that a client's names cannot control an operator's terminal.
     package var printable: String {
         let scalars = unicodeScalars.map { scalar -> Unicode.Scalar in
             scalar.properties.generalCategory == .control || scalar.properties.isBidiControl ? " " : scalar

@@ -1,10 +1,10 @@
-/// Reads what is typed at `warren top`, byte by byte: letters, and the sequences that terminals send for other keys.
+/// Parses the keyboard input of `warren top` byte by byte, including the escape sequences of special keys.
 package struct TopKeys: Sendable {
     package enum Command: Hashable, Sendable {
         case quit, sort, nextPage, previousPage, firstPage, lastPage
     }
 
-    /// What came since an escape; nil outside of a sequence.
+    /// The characters since the last escape; nil outside an escape sequence.
     private var sequence: String?
 
     package init() {}
@@ -16,12 +16,12 @@ package struct TopKeys: Sendable {
         "[F": .lastPage, "[1~": .firstPage, "[4~": .lastPage,
     ]
 
-    /// - Returns: nil for a key that means nothing, and for one that is not complete.
+    /// - Returns: nil for an unbound key, or while an escape sequence is incomplete.
     package mutating func handle(_ byte: UInt8) -> Command? {
         let letter = String(Unicode.Scalar(byte))
         let before = sequence
         sequence = nil
-        // Ctrl-C comes as a key.
+        // The terminal delivers Ctrl-C as a byte, and not as a signal.
         if byte == 3 { return .quit }
         if byte == 0x1b {
             sequence = ""

@@ -1,19 +1,17 @@
 package import ManagementFormat
 
-/// What `warren top` learns of a cluster at one moment.
+/// The state of a cluster at one moment, for `warren top`.
 package struct TopSample: Sendable {
     let report: ClusterReport
-    /// Seconds on a clock that only goes forward.
+    /// Seconds on a monotonic clock.
     let time: Double
 
-    /// - Parameters: the API's answers at `overview`, `nodes` and `queues`; the queues that are shown, all unless told;
-    ///   seconds on a clock that only goes forward.
     package init(overview: JSON, nodes: [JSON], queues: [JSON], page: QueuePage? = nil, time: Double) {
         report = ClusterReport(overview: overview, nodes: nodes, queues: queues, page: page)
         self.time = time
     }
 
-    /// - Parameter wish: nil for all queues, without their history.
+    /// - Parameter paging: nil for all queues, without their metrics history.
     package init(
         _ client: ManagementClient, _ wish: QueuePage.Paging?, clock: ContinuousClock.Instant
     ) async throws(ManagementFailure) {

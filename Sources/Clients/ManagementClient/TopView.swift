@@ -1,13 +1,11 @@
 import ManagementFormat
 
-/// What `warren top` shows: nodes, the cluster's last minutes, and a page of the queues in an order that the user
-/// chooses.
+/// The screen of `warren top`: the nodes, the cluster's trends, and a sorted page of queues.
 package struct TopView: Sendable {
     /// Numbers sort in descending order, and names in ascending order.
     package enum Order: String, CaseIterable, Sendable {
         case rate, ready, unacked, name
 
-        /// Wraps around.
         package var next: Order {
             let all = Order.allCases
             return all[((all.firstIndex(of: self) ?? 0) + 1) % all.count]
@@ -15,15 +13,14 @@ package struct TopView: Sendable {
     }
 
     package struct Line: Hashable, Sendable {
-        /// Not wider than the screen.
         package var text: String
         package var isHeading = false
     }
 
     package var order: Order
-    /// Why the newest sample is missing; nil when it is there.
+    /// Why the latest update failed; nil if it succeeded.
     package var lastError: String?
-    /// The page that the user wants, from 1; there may be fewer.
+    /// The selected page, from 1. It may lie beyond the last page.
     private var page: Int
     private var report: ClusterReport?
     private var rates = TopRates()
@@ -41,7 +38,7 @@ package struct TopView: Sendable {
 
     /// The screen, at most `height` lines of at most `width` characters.
     ///
-    /// - Parameter keys: what can be typed; the last line, nil for none.
+    /// - Parameter keys: the key help for the last line, if any.
     package func lines(width: Int, height: Int, keys: String? = nil) -> [Line] {
         let last = [lastError ?? keys].compactMap { $0 }.map { Line(text: $0) }
         guard let report else { return fit(last.isEmpty ? [Line(text: "")] : last, width, height) }
@@ -83,7 +80,7 @@ package struct TopView: Sendable {
 
     // MARK: Pages
 
-    /// What the node is asked for: the queues that fit a screen of this height, between their heading and the keys.
+    /// The page to request: as many queues as fit between the table's heading and the key help.
     package func pageRequest(height: Int) -> QueuePage.Paging {
         let above = report.map { head($0, height: height).count } ?? 0
         var pageRequest = QueuePage.Paging(number: page, size: height - above - 2, order: order)
@@ -108,7 +105,7 @@ package struct TopView: Sendable {
         }
     }
 
-    /// What can be typed, and which page it is.
+    /// The key help, with the current page number.
     package func keys(height: Int) -> String {
         let last = pages(height: height)
         let turning = last > 1 ? "   n p page \(pageRequest(height: height).number) of \(last)   g G first, last" : ""
@@ -138,7 +135,7 @@ package struct TopView: Sendable {
 
     private typealias Row = (queue: QueueSummary, input: Double?, output: Double?, rank: Double)
 
-    /// The node has chosen the page by its own rates; within it, the order is that of the figures that are shown.
+    /// The node selects the page by its own rates. Within the page, rows are sorted by the values that are shown.
     private func rows(_ report: ClusterReport) -> [Row] {
         let rows = report.page.queues.map { queue -> Row in
             let input = rates.messages(queue, "publish")
@@ -186,13 +183,13 @@ package struct TopView: Sendable {
         }
     }
 
-    /// A number of things, whole, in thousands from 100,000 on.
+    /// Rounds a count, and shows it in thousands from 100,000 on.
     static func count(_ number: Double) -> String {
         let whole = Int64(number.rounded())
         return whole < 100_000 ? "\(whole)" : "\(whole / 1_000)k"
     }
 
-    /// Bytes in the largest unit that leaves a number of at least 1, with a digit behind the point below 10.
+    /// Formats a size in the largest unit that gives at least 1, with one decimal place below 10.
     static func bytes(_ number: Double) -> String {
         var rest = max(0, number)
         var units = ["B", "KiB", "MiB", "GiB", "TiB"][...]
@@ -207,6 +204,5 @@ package struct TopView: Sendable {
 }
 
 extension String {
-    /// Right-aligns the text.
     fileprivate func right(_ width: Int) -> String { String(repeating: " ", count: max(0, width - count)) + self }
 }

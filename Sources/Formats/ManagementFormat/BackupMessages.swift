@@ -1,11 +1,11 @@
 package import Primitives
 
-/// Messages of a queue as a backup has them, in the API's answers and requests and in the file.
+/// A queue's messages in the backup format, as used in requests, responses and the backup file.
 ///
-/// Layout, little-endian, for each: u64 time in milliseconds since 1970 before which it is delivered to nobody, 0 for
-/// none; u32 length; the message as the queue stored it.
+/// Each message has, in little-endian order: a u64 time in milliseconds since 1970 before which it is not delivered, or
+/// 0 for none; a u32 length; and the message as the queue stored it.
 package struct BackupMessages: Sendable {
-    /// Bytes of one part at most: 1 MiB and what one entry holds, which is less than a link between nodes carries.
+    /// The maximum size of a part. It covers 1 MiB plus the largest log entry, which must fit through a peer link.
     package static let partLimit = 160 << 20
 
     package var messages: [(message: Bytes, due: WallTime)] = []

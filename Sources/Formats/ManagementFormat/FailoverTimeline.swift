@@ -13,7 +13,7 @@ package struct FailoverTimeline: Codable, Hashable, Sendable {
 
     package struct Lane: Codable, Hashable, Sendable {
         package var node: String
-        /// False if the node did not answer or has restarted since. The lane then has only what others saw of it.
+        /// False if the node did not answer or has restarted since. The lane then has only events that other nodes saw.
         package var recorded: Bool
         package var events: [RaftEvent]
 
@@ -30,7 +30,7 @@ package struct FailoverTimeline: Codable, Hashable, Sendable {
     package var new_leader: String
     /// Why the old leader was suspected, as in the events API; `handover` or `stepped_down` if it was not.
     package var reason: String
-    /// The start of the first stage, since 1970.
+    /// The start of the first stage, in microseconds since 1970.
     package var began_microseconds: Int
     /// The sum of the stages.
     package var total_microseconds: Int

@@ -3,7 +3,7 @@ package enum JSON: Hashable, Sendable {
     case null
     case bool(Bool)
     case integer(Int64)
-    /// A whole number above `Int64.max`, such as a seed. It is only written; a reader gives a `number`.
+    /// A whole number above `Int64.max`, such as a seed. It is only encoded: parsing it gives a `number`.
     case unsigned(UInt64)
     case number(Double)
     case string(String)
@@ -35,7 +35,7 @@ package enum JSON: Hashable, Sendable {
         }
     }
 
-    /// With integers in place of whole numbers of the other kind: where it does not matter which they are.
+    /// The value with each whole `number` converted to an `integer`, so that 1.0 and 1 compare equal.
     package var withWholeNumbers: JSON {
         switch self {
         case .number: integer.map { .integer($0) } ?? self
@@ -53,7 +53,7 @@ package enum JSON: Hashable, Sendable {
         if case .bool(let value) = self { value } else { nil }
     }
 
-    /// As a person reads it: strings bare, lists with commas, nothing for null.
+    /// The value for display: strings without quotes, arrays joined by commas, and null as an empty string.
     package var text: String {
         switch self {
         case .null: ""
@@ -102,7 +102,7 @@ extension JSON: Encodable {
 }
 
 extension JSON: CustomStringConvertible {
-    /// As JSON text (RFC 8259), members in order of their names.
+    /// The JSON text (RFC 8259), with the members of objects sorted by name.
     package var description: String {
         switch self {
         case .null: "null"
@@ -145,7 +145,7 @@ extension JSON: ExpressibleByStringLiteral, ExpressibleByBooleanLiteral, Express
 {
     package init(stringLiteral value: String) { self = .string(value) }
     package init(booleanLiteral value: Bool) { self = .bool(value) }
-    /// An object; a later member of the same name wins.
+    /// Creates an object. If a name repeats, the last value is kept.
     package init(dictionaryLiteral elements: (String, JSON)...) {
         self = .object(Dictionary(elements) { _, last in last })
     }

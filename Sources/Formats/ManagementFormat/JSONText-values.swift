@@ -1,7 +1,5 @@
 extension JSONText {
-    /// Reads one value.
-    ///
-    /// - Parameter depth: the objects and lists that it is in.
+    /// - Parameter depth: the number of objects and arrays that enclose the value.
     mutating func readValue(depth: Int) throws(JSONProblem) -> JSON {
         valueCount += 1
         guard valueCount <= valueLimit else {
@@ -166,7 +164,7 @@ extension JSONText {
         throw problem("invalid escape sequence", at: start)
     }
 
-    /// Four hexadecimal digits.
+    /// Reads a UTF-16 code unit, written as four hexadecimal digits.
     private mutating func readUnit() -> UInt16? {
         let digits = bytes[position...].prefix(4)
         guard digits.count == 4, digits.allSatisfy({ Character(Unicode.Scalar($0)).isHexDigit }) else { return nil }

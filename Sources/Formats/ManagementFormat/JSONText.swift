@@ -1,12 +1,9 @@
 package import Foundation
 
-/// Where a document is no JSON, and why.
+/// A syntax error in a JSON document. Lines and columns count from 1, and columns count characters.
 package struct JSONProblem: Error, Hashable, CustomStringConvertible {
-    /// From 1.
     package var line: Int
-    /// In characters, from 1.
     package var column: Int
-    /// What is wrong there.
     package var reason: String
 
     package var description: String { "line \(line), column \(column): \(reason)" }
@@ -15,12 +12,12 @@ package struct JSONProblem: Error, Hashable, CustomStringConvertible {
 /// A parser for JSON (RFC 8259). By default it also accepts what people paste: UTF-16, a byte order mark, comments,
 /// trailing commas, and the code fence of a chat or wiki. It always refuses what is ambiguous.
 package struct JSONText {
-    /// Objects and lists in each other.
+    /// The maximum nesting depth of objects and arrays.
     static let depthLimit = 64
 
-    /// UTF-8, or what passes for it.
+    /// The document in UTF-8, which may be invalid.
     let bytes: [UInt8]
-    /// Whether all of it is UTF-8. Where it is not, each text is looked at.
+    /// Whether all of `bytes` is valid UTF-8. If not, each string is validated separately.
     let isValid: Bool
     /// Whether only the grammar of RFC 8259 is accepted.
     private(set) var isStrict = false
@@ -28,9 +25,7 @@ package struct JSONText {
     var valueCount = 0
     private(set) var valueLimit = Int.max
 
-    /// Reads the value that a document holds.
-    ///
-    /// - Throws: the first place that cannot be read.
+    /// Parses a document, and throws at its first syntax error.
     package static func value(in content: Data) throws(JSONProblem) -> JSON { try value(inBytes: Array(content)) }
 
     /// - Parameter valueLimit: bounds the memory, because a small value takes some 35 times the bytes of its text.
@@ -80,24 +75,22 @@ package struct JSONText {
         _ = skip("\u{FEFF}")
     }
 
-    /// The byte that is read next; nil at the end.
     var next: UInt8? { position < bytes.count ? bytes[position] : nil }
 
-    /// Whether this sign comes next; it is behind us then.
+    /// Consumes the byte if it comes next, and returns whether it did.
     mutating func skip(_ sign: UInt8) -> Bool {
         guard next == sign else { return false }
         position += 1
         return true
     }
 
-    /// Whether this text comes next; it is behind us then.
     mutating func skip(_ text: String) -> Bool {
         guard bytes[position...].starts(with: text.utf8) else { return false }
         position += text.utf8.count
         return true
     }
 
-    // MARK: Between the values
+    // MARK: White space and comments
 
     /// Skips white space. Unless the parser is strict, that includes comments and the spaces of word processors.
     mutating func skipSpace() throws(JSONProblem) {
@@ -128,9 +121,7 @@ package struct JSONText {
         while let byte = next, byte != UInt8(ascii: "\n"), byte != UInt8(ascii: "\r") { position += 1 }
     }
 
-    /// What a chat or wiki has before preformatted text.
-    ///
-    /// - Returns: what it has behind it; nil when there is none.
+    /// Skips the opening code fence of a chat or wiki. Returns the matching closing fence, or nil if there is no fence.
     private mutating func skipOpeningFence() -> String? {
         for fence in ["```", "~~~"] where skip(fence) {
             while let byte = next, byte.isLetter { position += 1 }
@@ -145,9 +136,9 @@ package struct JSONText {
         return nil
     }
 
-    // MARK: Refusals
+    // MARK: Errors
 
-    /// What is wrong at a place, where nothing else is said the one that is read next.
+    /// Describes an error at `position`, which defaults to the current position.
     func problem(_ reason: String, at position: Int? = nil) -> JSONProblem {
         var line = 1
         var column = 1
@@ -161,12 +152,11 @@ package struct JSONText {
             }
             isBehindReturn = byte == UInt8(ascii: "\r")
         }
-        // The mark at the start is none of the line's characters.
+        // A byte order mark does not count as a column.
         if line == 1, bytes.starts(with: "\u{FEFF}".utf8), column > 1 { column -= 1 }
         return JSONProblem(line: line, column: column, reason: reason)
     }
 
-    /// Something else should be here.
     func unexpected(_ reason: String) -> JSONProblem {
         guard next != nil else { return problem("unexpected end of the document: \(reason)") }
         let character = String(decoding: bytes[position..<min(position + 4, bytes.count)], as: UTF8.self).first ?? " "
@@ -175,6 +165,6 @@ package struct JSONText {
 }
 
 extension UInt8 {
-    /// Of ASCII.
+    /// Whether the byte is an ASCII letter.
     var isLetter: Bool { (UInt8(ascii: "a")...UInt8(ascii: "z")).contains(self | 0x20) }
 }

@@ -1,9 +1,9 @@
-/// Parameters of requests that RabbitMQ's API does not have.
+/// Query parameters that Warren adds to RabbitMQ's API.
 package enum Queries {
-    /// The answer goes by the cluster's metadata, and not by those that the node has heard of.
+    /// The response must reflect the cluster's latest metadata, and not the node's possibly stale copy.
     package static let current = "current=true"
-    /// Whether an import leaves out what cannot be taken.
+    /// Whether an import of definitions skips unsupported items.
     package static let skipping = "skip-unsupported"
-    /// With `true`, samples are given only for times that the history has recorded, without zeros before them.
+    /// Samples cover only the times that the metrics history has recorded, without leading zeros.
     package static let recordedSamples = "recorded_samples"
 }

@@ -18,7 +18,7 @@ package struct RaftEvent: Codable, Hashable, Sendable {
 
     /// A ``Kind`` as text, so that the events of a later release can be read.
     package var event: String
-    /// The time of the event, since 1970.
+    /// The time of the event, in microseconds since 1970.
     package var microseconds: Int
     /// What the node did, in words that follow its name: "asks for votes in term 3".
     package var text: String
@@ -31,7 +31,7 @@ package struct RaftEvent: Codable, Hashable, Sendable {
     /// The first entry that was truncated, and the number of truncated entries.
     package var index: UInt64?
     package var entries: UInt64?
-    /// For a suspicion, the time since the peer last worked.
+    /// For a `suspected` event, the time since the peer was last seen working.
     package var duration_microseconds: Int?
 
     package var kind: Kind? { Kind(rawValue: event) }

@@ -13,8 +13,8 @@ package struct ReplicaSet: Hashable, Sendable {
         self.leaving = leaving.isEmpty ? nil : leaving
     }
 
-    /// The number of further failures that the group survives at every step of its current change. The voters are at
-    /// their weakest before a reliable node is added, or after one was removed.
+    /// The number of further failures that the group survives at every step of its current membership change. The group
+    /// is weakest before a reliable node has joined, or after a reliable node has left.
     package func failures(reliable: Set<String>) -> Int {
         let (joining, leaving) = (joining ?? [], leaving ?? [])
         let all = members + leaving

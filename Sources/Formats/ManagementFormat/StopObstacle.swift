@@ -4,17 +4,17 @@ package enum StopObstacle: String, CaseIterable, Sendable {
     case catchingUp = "catching_up"
     /// Other members are down or have no leader. They may or may not recover.
     case membersUnavailable = "members_unavailable"
-    /// The node is not part of a quorum, so its stop takes nothing away.
+    /// The node is not part of a quorum, so stopping it changes nothing.
     case noQuorum = "no_quorum"
     /// A group of one or two members needs all of them.
     case tooFewMembers = "too_few_members"
 
-    /// Classifies a group that cannot do without the node.
+    /// Classifies a Raft group that has no quorum without the node.
     ///
     /// - Parameters:
     ///   - members: the number of members that the group is meant to have.
-    ///   - others: how many of them are other nodes.
-    ///   - connected: how many of those the node reaches.
+    ///   - others: the number of members other than this node.
+    ///   - connected: the number of those other members that this node reaches.
     package init(members: Int, others: Int, connected: Int, hasLeader: Bool) {
         let quorum = members / 2 + 1
         if others < quorum {

@@ -31,7 +31,7 @@ struct Server: Service {
     /// The maximum number of management API connections.
     private let managementLimit: Int
 
-    /// Replaces `configuration` if the data directory turns out to be a lone node's.
+    /// Replaces `configuration` if the data directory turns out to belong to a single-node cluster.
     private let alone: ServerConfiguration?
 
     init(_ configuration: ServerConfiguration, alone: ServerConfiguration? = nil, logger: Logger) {
@@ -255,7 +255,7 @@ final class RunningNode {
             defaults.user.tags.append(LoginOptions.loopbackTag)
         }
         var brokerConfiguration = configuration.broker
-        // A node without an MQTT listener has publishers whose messages are for the MQTT clients of other nodes.
+        // Even without an MQTT listener, this node's publishers must reach the MQTT clients of other nodes.
         brokerConfiguration.topicBridge = MQTTRouter.self
         brokerConfiguration.mqtt.hasListener = configuration.clientListeners.contains { $0.clientProtocol == .mqtt }
         broker = NodeBroker(

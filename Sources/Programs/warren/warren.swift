@@ -93,7 +93,7 @@ struct Warren: AsyncParsableCommand {
             || (command as? MeasureCommand)?.isLocal == true
     }
 
-    /// The scripts answer wrong arguments with one line and the status 1, except for those that measure.
+    /// The wrapper scripts report a usage error in one line and exit with 1. The measuring scripts are the exception.
     private static var reportsUsageAsScript: Bool {
         Invocation.script != nil && !["failover", "measure", "storm"].contains(CommandLine.arguments.dropFirst().first)
     }
@@ -114,7 +114,7 @@ func endProcess(status: Int32) -> Never {
 }
 
 extension String {
-    /// The text, in which the logins of the URIs on the command line are replaced by `***`.
+    /// The text with `***` in place of the login of each URI on the command line.
     var withoutLogins: String {
         CommandLine.arguments.reduce(self) { text, argument in
             let uri = URI(argument[...], loginEndsBefore: "")

@@ -36,8 +36,8 @@ package struct BackupFailure: Error, CustomStringConvertible {
     package let description: String
 }
 
-/// The file that `warren backup` writes: `WARRENBK`, a little-endian u32 version, and sections; each has a u8 kind, a
-/// u32 length, the CRC32C of its content and the content. A backup ends with a section that says how much there is.
+/// The file that `warren backup` writes: `WARRENBK`, a little-endian u32 version, and sections. Each section has a u8
+/// kind, a u32 length, the CRC32C of its content, and the content. The last section has the total message count.
 package struct BackupFile {
     private static let magic = Bytes("WARRENBK")
     /// A backup has the lowest version that its contents allow, so that earlier releases can restore it.
@@ -48,9 +48,9 @@ package struct BackupFile {
 
     let path: String
     private let handle: FileHandle
-    /// Bytes up to the end of the last section.
+    /// The offset of the end of the last section.
     package private(set) var offset: UInt64 = 0
-    /// Of the checksums of all sections that were read.
+    /// The combined checksums of all sections read so far.
     package private(set) var checksum: UInt32 = 0
     private var version = BackupFile.versions.lowerBound
 
@@ -80,7 +80,6 @@ package struct BackupFile {
         try write(writer.take())
     }
 
-    /// Opens a backup to read it from the start.
     package init(reading path: String) throws(BackupFailure) {
         self.path = path
         guard let handle = FileHandle(forReadingAtPath: path) else { throw BackupFailure(path, "cannot be read") }
@@ -126,7 +125,7 @@ package struct BackupFile {
         try write(writer.take())
     }
 
-    /// The next section; nil behind the last.
+    /// Reads the next section. Returns nil at the end of the file.
     package mutating func next() throws(BackupFailure) -> BackupSection? {
         let head = try read(9, mayEnd: true)
         guard !head.isEmpty else { return nil }
@@ -170,7 +169,6 @@ package struct BackupFile {
         }
     }
 
-    /// Drops everything behind `offset`.
     package mutating func truncate(to offset: UInt64) throws(BackupFailure) {
         do {
             try handle.truncate(atOffset: offset)

@@ -4,13 +4,12 @@ import NIOCore
 import Primitives
 import Topology
 
-/// How much a backup holds.
+/// The totals of a backup or a restore.
 package struct BackupSummary: Hashable, Sendable {
-    /// Quorum queues and streams.
+    /// The number of quorum queues and streams.
     package var queues = 0
-    /// Messages of all of them.
     package var messages: UInt64 = 0
-    /// How many messages a queue did not take, as it is full; by queue.
+    /// The number of messages that a full queue refused, by queue.
     package var refused: [String: Int] = [:]
     /// The shovels and federation upstreams of the backup that are paused after a restore.
     package var pausedLinks = 0
@@ -18,12 +17,12 @@ package struct BackupSummary: Hashable, Sendable {
     package var pausedQueues = 0
     /// Nil if there is no MQTT store.
     package var mqtt: MQTTContents?
-    /// The MQTT sessions that a restore has left as they were, because they existed.
+    /// The MQTT sessions that a restore skipped, because they already existed.
     package var existingSessions = 0
     /// The messages in the histories of queues. They are not part of `messages`.
     package var historyMessages: UInt64 = 0
-    /// One line for each history that was left out, each range of offsets whose messages are lost, and each restored
-    /// shovel that does not continue where it was.
+    /// One line for each omitted queue history, each range of lost offsets, and each restored shovel that does not
+    /// resume at its old position.
     package var omissions: [String] = []
     /// Whether a stream or a history lacks messages that no operator has given up.
     package var lacksMessages = false
@@ -44,21 +43,20 @@ package struct MQTTContents: Hashable, Sendable {
     }
 }
 
-/// Writes a cluster's definitions and the messages of its durable queues into a file while clients go on, and brings
-/// them back. The messages of each queue are those of one moment: all that were confirmed before and not yet
-/// acknowledged.
+/// Backs up a running cluster's definitions and durable queues to a file, and restores them. Each queue is a
+/// point-in-time copy of its confirmed messages that are not yet acknowledged.
 package struct ClusterBackup: Sendable {
     private let client: ManagementClient
 
-    /// - Parameter client: of any node, as an administrator.
+    /// - Parameter client: must log in as an administrator, at any node.
     package init(_ client: ManagementClient) { self.client = client }
 
     /// How often a queue's image may be lost during a backup, usually because its leader changed.
     private static let imageLimit = 5
 
-    // MARK: Out
+    // MARK: Backup
 
-    /// - Parameter path: the file; what is there is replaced once the backup is complete, unless that lacks messages.
+    /// - Parameter path: a file at this path is replaced once the backup is complete, unless the backup lacks messages.
     /// - Throws: `ManagementFailure`, `BackupFailure`.
     package func write(to path: String) async throws -> BackupSummary {
         let path = try BackupFile.target(path)
@@ -120,7 +118,7 @@ package struct ClusterBackup: Sendable {
         return summary
     }
 
-    /// These queues as the API lists them, without those that were deleted since.
+    /// Returns the API's description of each of these queues that still exists.
     private func listed(_ defined: [QualifiedQueue]) async throws -> [JSON] {
         var missing = Set(defined)
         var queues = try await client.list(["queues"]).filter { queue in
@@ -135,9 +133,7 @@ package struct ClusterBackup: Sendable {
         return queues
     }
 
-    /// Writes the messages of a queue; from the start when its leader is lost in between.
-    ///
-    /// - Returns: how many; nil when the queue was deleted.
+    /// Writes a queue's messages, and starts again if its leader fails. Returns their number, or nil if it was deleted.
     private func write(
         _ queue: QualifiedQueue, to file: inout BackupFile, asking nodes: inout NodeClients, _ pauses: inout PauseBackup
     ) async throws -> UInt64? {
@@ -205,14 +201,13 @@ package struct ClusterBackup: Sendable {
         }
     }
 
-    // MARK: In
+    // MARK: Restore
 
-    /// Takes the definitions in, then puts the messages into their queues, which have to be empty.
+    /// Imports the definitions, and then restores the messages into their queues, which must be empty.
     ///
     /// - Parameters:
-    ///   - attempt: names an earlier restore of this file that did not come to its end. It goes on: what the queues
-    ///     have from it stays.
-    ///   - onBegin: told the name of a new attempt before anything is changed.
+    ///   - attempt: the ID of an interrupted restore of this file, to resume it. Its restored messages are kept.
+    ///   - onBegin: called with the ID of a new attempt before anything is changed.
     /// - Throws: `ManagementFailure` and `BackupFailure`; nothing is changed when the file is damaged, or a queue has
     ///   messages or other arguments.
     package func restore(
@@ -257,7 +252,8 @@ package struct ClusterBackup: Sendable {
                 _ = try await client.take(Array("\(JSON.object(definitions))".utf8), into: nil)
                 try await content.pauses.restore(through: client, &summary)
                 summary.pausedLinks = try await countPaused(parameters.filter(\.isLink))
-                // A consumer could otherwise start a history with the restored messages, and leave no room for it.
+                // Histories come first. Otherwise a consumer's acknowledgements could start a new history, which would
+                // block the restore of the saved one.
                 if content.hasHistories {
                     try await StreamBackup.restoreHistories(from: path, client: client, &summary)
                 }
@@ -269,7 +265,7 @@ package struct ClusterBackup: Sendable {
                 let messages = bytes.withUnsafeBytes { ByteBuffer(bytes: $0) }
                 // The node needs the restored policies to assign the messages to their groups.
                 let query = "publisher=\(attempt)&first=\(next)&\(Queries.current)"
-                // An answer may be lost with its node. The queue drops what is sent again.
+                // A retry is safe if a node fails before it responds, because the queue discards duplicates.
                 let answer = try await client.retrying {
                     try await client.restore(messages, to: queue.path + ["restore"], query: query)
                 }
@@ -309,7 +305,7 @@ package struct ClusterBackup: Sendable {
         return (stored.array ?? []).count { $0["paused"]?.bool == true && restored.contains(name($0)) }
     }
 
-    /// What a restore has to know about a file before it begins.
+    /// The result of checking a file before a restore.
     private struct Content {
         /// The arguments of each queue.
         let queues: [QualifiedQueue: JSON]
@@ -320,7 +316,7 @@ package struct ClusterBackup: Sendable {
         var pauses: PauseBackup { PauseBackup(entries: notes["pauses"]?.array ?? []) }
     }
 
-    /// Reads all of a file.
+    /// Reads the whole file, so that damage is found before anything is changed.
     private func check(_ path: String) throws -> Content {
         var file = try BackupFile(reading: path)
         var arguments: [QualifiedQueue: JSON] = [:]

@@ -10,7 +10,7 @@ package struct QualifiedQueue: Hashable, Sendable, CustomStringConvertible {
         self.name = name
     }
 
-    /// As the API lists it; nil without a virtual host or a name.
+    /// Reads an element of `/api/queues`. Returns nil if it has no virtual host or no name.
     init?(_ queue: JSON) {
         guard let vhost = queue["vhost"]?.string, let name = queue["name"]?.string else { return nil }
         self.init(vhost: vhost, name: name)
@@ -27,7 +27,6 @@ package struct QualifiedQueue: Hashable, Sendable, CustomStringConvertible {
 package struct DeadLetterOrder {
     private var routes: [TopologyResource: [TopologyResource]] = [:]
 
-    /// - Parameter definitions: of the cluster.
     package init(_ definitions: JSON) {
         self.init(bindings: definitions["bindings"]?.array ?? [])
         let policies = (definitions["policies"]?.array ?? []).filter {
@@ -46,7 +45,7 @@ package struct DeadLetterOrder {
         }
     }
 
-    /// - Parameter bindings: as definitions have them.
+    /// - Parameter bindings: the `bindings` of a definitions document.
     package init(bindings: [JSON]) {
         for binding in bindings {
             guard let vhost = binding["vhost"]?.string, let source = binding["source"]?.string,
@@ -59,7 +58,7 @@ package struct DeadLetterOrder {
         }
     }
 
-    /// - Parameter queues: as the API lists them.
+    /// - Parameter queues: elements of `/api/queues`.
     package func sort(_ queues: [JSON]) -> [QualifiedQueue] {
         var routes = routes
         var wanted: [QualifiedQueue] = []

@@ -6,7 +6,7 @@ struct LinkBackup {
 
     let client: ManagementClient
 
-    /// Call it before any message is saved: a position that is newer than the target's messages would skip some.
+    /// Must be called before any message is saved. A position that is newer than the saved messages would skip some.
     ///
     /// - Returns: nil if the cluster's release keeps no positions.
     func read() async throws -> [JSON]? { try await current()?["links"]?.array }
@@ -15,8 +15,8 @@ struct LinkBackup {
         try await client.retrying { try await client.getIfThere(LinkBackup.path) }
     }
 
-    /// Detaches the positions from streams that were deleted since `read`, whose offsets may mean other messages in the
-    /// backup. Such a shovel begins at the first message.
+    /// Invalidates the positions in streams that were deleted since `read`, because the same offsets may name other
+    /// messages in the backup. Such a shovel starts again at the first message.
     func verified(_ links: [JSON]) async throws -> [JSON] {
         guard links.contains(where: { $0["stream"] != nil }) else { return links }
         let streams = Set((try await current()?["streams"]?.array ?? []).compactMap(\.string))
@@ -29,8 +29,8 @@ struct LinkBackup {
 
     /// - Parameters:
     ///   - links: nil for a backup without positions.
-    ///   - parameters: those of the backup's definitions.
-    /// - Returns: a line for each shovel that does not continue where it was.
+    ///   - parameters: the `parameters` of the backup's definitions.
+    /// - Returns: a line for each shovel that does not resume at its old position.
     func restore(_ links: [JSON]?, parameters: [JSON]) async throws -> [String] {
         let saved = Set((links ?? []).map { [$0["vhost"], $0["name"]] })
         let others = parameters.filter { $0["component"]?.string == "shovel" }.compactMap { shovel -> JSON? in

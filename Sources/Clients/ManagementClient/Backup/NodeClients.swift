@@ -2,16 +2,14 @@ import ManagementFormat
 
 /// One client per node. Node names and addresses are cached.
 struct NodeClients {
-    /// Asks any node.
     private let client: ManagementClient
-    /// By the names of their nodes.
     private var clients: [String: ManagementClient] = [:]
     /// A silent node may have lost leadership, in which case the new leader answers sooner.
     private static let silenceLimit = Duration.seconds(30)
 
     init(_ client: ManagementClient) { self.client = client }
 
-    /// To be called when a node did not answer: it may be somewhere else now.
+    /// Clears the cache after a failed request, because the node's address may have changed.
     mutating func forget() { clients = [:] }
 
     /// A client of the node that leads a queue; nil when the queue was deleted.

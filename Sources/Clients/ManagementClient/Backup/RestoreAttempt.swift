@@ -1,7 +1,7 @@
-/// Names a restore, so that it can go on when it was interrupted: the queues remember it as a publisher.
+/// The ID with which an interrupted restore resumes. The queues use it as a publisher ID to discard duplicates.
 ///
-/// The highest bit is set, 31 random ones follow, then the checksum of the backup. Numbers without that bit are those
-/// of releases that did not note which backup it was.
+/// The highest bit is set, followed by 31 random bits and the backup's checksum. An ID without that bit comes from a
+/// release that did not record the checksum.
 package struct RestoreAttempt {
     package let number: UInt64
 

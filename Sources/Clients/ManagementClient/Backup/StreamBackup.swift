@@ -37,7 +37,7 @@ struct StreamBackup {
         }
     }
 
-    /// Writes the history behind the queue's messages. It is left out if the cluster cannot read it.
+    /// Writes the history after the queue's messages. The history is omitted if the cluster cannot read it.
     func writeHistory(to file: inout BackupFile, _ summary: inout BackupSummary) async throws {
         let start = file.offset
         do {
@@ -65,12 +65,12 @@ struct StreamBackup {
                 throw BackupFailure(description: "\(queue) was declared again during the backup")
             }
             if part.offsets.lowerBound != written.end {
-                // Retention has overtaken the backup, and has removed the earlier messages from the stream too.
+                // Retention has removed messages that were not yet copied. Start again, so that the backup has no gap.
                 try file.truncate(to: start)
                 written = Written()
             }
             written.end = part.offsets.upperBound
-            // The sequences do not cover what was published after they were read.
+            // Later chunks are omitted, because the saved publisher sequences do not cover them.
             var chunks = Array(part.chunks.prefix { $0.firstOffset < end })
             if let kind = part.loss, !chunks.isEmpty {
                 let offsets = part.offsets.clamped(to: 0..<end)

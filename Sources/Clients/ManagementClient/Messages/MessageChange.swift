@@ -8,7 +8,7 @@ package struct MessageChange: Sendable {
         case move(destination: String, keepsAddress: Bool)
     }
 
-    /// The most skipped IDs, and the most notes, that are kept.
+    /// The maximum number of skipped IDs, and of notes, to keep.
     private static let listLimit = 100
 
     private let action: Action
@@ -25,8 +25,8 @@ package struct MessageChange: Sendable {
         self.isDryRun = isDryRun
     }
 
-    /// Works for about two seconds. Unless this is a dry run, the query must have an `end`, so that a repeated request
-    /// selects no further messages.
+    /// Sends one request, which runs for about two seconds. Unless this is a dry run, the query must have an `end`, so
+    /// that a repeated request selects no further messages.
     package mutating func step(_ messages: QueueMessages) async throws(ManagementFailure) {
         var request = query.request
         request["dry_run"] = .bool(isDryRun)
@@ -42,7 +42,7 @@ package struct MessageChange: Sendable {
         let answer = try await messages.change(action, request)
         guard let count = answer["messages"]?.integer else { throw .malformed("no count of messages") }
         let passedOver = answer["skipped"]?.integer ?? 0
-        // A skipped message uses up the count, but an ID that names no message does not.
+        // A skipped message counts towards the query's limit, but an ID that matches no message does not.
         query.advance(past: answer, found: request["ids"] == nil ? count &+ passedOver : count)
         changed &+= count
         skipped &+= passedOver

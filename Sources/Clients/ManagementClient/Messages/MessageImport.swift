@@ -34,7 +34,7 @@ package struct MessageImport: Sendable {
         return copy
     }
 
-    /// Has the node check every message without storing it. Returns their number, and notes about ignored members.
+    /// Validates every message on the node without storing it. Returns their number, and notes about ignored fields.
     package func check(_ queue: QueueMessages, progress: (Int) -> Void) async throws -> (count: Int, notes: [String]) {
         var notes: Set<String> = []
         let count = try await forEachBatch { batch, before in
@@ -75,7 +75,7 @@ package struct MessageImport: Sendable {
         return mixed
     }
 
-    /// Halves a refused batch until one message is left, because the node does not know the lines of the others.
+    /// Bisects a refused batch to find the invalid message, because the node knows only the first message's line.
     ///
     /// - Returns: the node's notes.
     @discardableResult

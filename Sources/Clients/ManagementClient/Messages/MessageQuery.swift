@@ -1,7 +1,7 @@
 package import ManagementFormat
 import Primitives
 
-/// A selection of a queue's messages, and how far a series of requests has worked through it.
+/// A selection of a queue's messages, with the cursor of the requests that page through it.
 package struct MessageQuery: Sendable {
     /// The members that every request repeats, such as `state` and `filter`.
     package var members: [String: JSON]
@@ -37,7 +37,7 @@ package struct MessageQuery: Sendable {
             .compactMap { $0 }.joined(separator: " ")
     }
 
-    /// Moves past the part that a response covers.
+    /// Advances the cursor past a response.
     package mutating func advance(past answer: JSON, found: Int64) {
         let next = answer["next"]?.string
         isAtEnd = next == nil

@@ -15,7 +15,7 @@ package struct MessageFileFailure: Error, CustomStringConvertible {
     init(line: Int, _ reason: String) { description = "line \(line): \(reason)" }
 }
 
-/// Finds the objects in JSON Lines, in a JSON array or in `jq`'s indented output, while it holds only one of them.
+/// Splits JSON Lines, a JSON array or `jq`'s indented output into objects, and buffers only one object at a time.
 /// The input is UTF-8 or UTF-16, with any line ends. The syntax inside an object is not checked.
 package struct MessageSplitter {
     private enum Encoding { case utf8, utf16BigEndian, utf16LittleEndian }

@@ -25,7 +25,7 @@ package struct MessageText {
         return table.text
     }
 
-    /// Everything about one message. Its own text is indented, so that it cannot imitate another message.
+    /// Shows all fields of one message. Its content is indented, so that it cannot imitate another message.
     package func details(_ message: JSON) -> String {
         let properties = Self.members(message["properties"])
         var headers = Self.members(properties["headers"])

@@ -1,6 +1,6 @@
 import Foundation
 
-/// A file that only its owner can read, and that gets its name once it is complete. Otherwise it is deleted.
+/// A temporary file that only its owner can read. `finish` renames it to its target; otherwise it is deleted.
 package final class PartialFile {
     private let target: String
     private let path: String

@@ -2,7 +2,7 @@ package import ManagementFormat
 import NIOHTTP1
 import Topology
 
-/// The routes for a queue's single messages. Requests are repeated on other nodes while the cluster fails over.
+/// The API for individual messages of a queue. Requests are retried on other nodes during a failover.
 package struct QueueMessages: Sendable {
     /// The most messages in one response.
     package static let pageLimit: Int64 = 1_000
@@ -32,7 +32,7 @@ package struct QueueMessages: Sendable {
         return messages
     }
 
-    /// Whether the node can list replacements at the places that they have inherited.
+    /// Whether the node supports `order=place`, which lists a replacement at the position of the message it replaced.
     package func knowsPlaces() async -> Bool {
         do {
             _ = try await client.repeatable(.GET, queue + ["messages"], query: "order=place&end=0")

@@ -2,7 +2,7 @@ import Foundation
 import LocalCluster
 import ManagementClient
 
-/// What a command does, which decides how sure it must be of the broker that it addresses.
+/// The effect of a command. A command that changes something refuses to guess between two brokers.
 enum CommandPurpose {
     case reading, healthCheck, change
 }
@@ -21,7 +21,7 @@ struct AmbiguousBroker: Error, CustomStringConvertible {
 /// The nodes that a command addresses unless it is given others.
 struct DefaultNodes {
     private let offset: Int
-    /// Says which broker this is, if the user could expect another.
+    /// A note that names the chosen broker, if the user could expect another.
     private(set) var remark: String?
 
     /// The management addresses of a local cluster of the default size, three nodes.
@@ -31,12 +31,13 @@ struct DefaultNodes {
         .flatMap { Ports.offsets.contains($0) ? $0 : nil }
     private static let localCluster = hasStoredLogin ? nil : Cluster.running
 
-    /// Such a login is meant for an installed broker, and any user of this machine can listen on a local node's port.
+    /// A login from the environment is meant for an installed broker. It must not go to a local cluster's port, where
+    /// any user of this machine can listen.
     private static var hasStoredLogin: Bool {
         ["WARREN_TOKEN", "WARREN_PASSWORD_FILE"].contains { Invocation.variable($0) != nil }
     }
 
-    /// The number that measurements add to all default ports.
+    /// The offset that the measuring commands add to all default ports.
     static var portOffset: Int { requestedOffset ?? localCluster?.ports.offset ?? 0 }
 
     static func choice(for purpose: CommandPurpose) async throws(AmbiguousBroker) -> DefaultNodes {
@@ -53,7 +54,7 @@ struct DefaultNodes {
         }
         // A user who names the cluster's directory has chosen that cluster.
         if localOffset != 0, Invocation.variable("WARREN_CLUSTER_DIR") == nil {
-            // An installed broker that is dead does not answer, and its check must fail.
+            // The health check of a dead installed broker must fail, instead of passing against the local cluster.
             if purpose == .healthCheck, LocalNode.isInstalled { return DefaultNodes(offset: 0) }
             if purpose == .change, let other = await warrenOnDefaultPorts(besides: cluster) {
                 let node = cluster.members.first(where: \.isRunning) ?? cluster.node(1)

@@ -61,7 +61,7 @@ struct ForgetCommand: NodeCommand {
         return true
     }
 
-    /// Returns a client of a node that stays, if one answers. The removed node may exit before it has answered.
+    /// Returns a client of a remaining node, if one answers, because the removed node may exit before it responds.
     private func staying(
         _ client: ManagementClient, without node: NodeStatus, among rest: [NodeStatus]
     ) async throws(ManagementFailure) -> ManagementClient {
@@ -90,7 +90,7 @@ struct ForgetCommand: NodeCommand {
             guard case .refused(400, let text) = error else { throw error }
             attempts.reason = text
         }
-        // Each call keeps new queues off the node for a while, and moves those that got there before.
+        // Each request keeps new queues off the node for a while, and moves the replicas that are already there.
         let plan = try await client.post(
             ["rebalance", "queues"], ["without": [.string(name)], "departing": .bool(true)], query: removal.query)
         attempts.moved += plan["queues"]?.integer ?? 0
@@ -98,7 +98,7 @@ struct ForgetCommand: NodeCommand {
         return false
     }
 
-    /// Stopping several removed nodes that still vote could leave the metadata without a majority.
+    /// Waits until the node no longer votes. Stopping several removed voters could cost the metadata its majority.
     private func awaitEndOfVote(of id: UInt16?, _ client: ManagementClient) async throws(ManagementFailure) -> Bool {
         try await Polling.wait(seconds: 30) { () async throws(ManagementFailure) in
             // The node that was asked may be the removed one, which exits.
@@ -107,7 +107,7 @@ struct ForgetCommand: NodeCommand {
         }
     }
 
-    /// Leaves the missing replicas to the nodes that are down, instead of waiting for nodes that may never return.
+    /// Assigns the missing replicas to the nodes that are down, without waiting for nodes that may never return.
     private func reportMissingReplicas(
         _ count: Int64, _ client: ManagementClient, among nodes: [NodeStatus]
     ) async throws(ManagementFailure) {

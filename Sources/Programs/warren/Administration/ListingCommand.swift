@@ -57,7 +57,6 @@ struct JSONObject: ExpressibleByArgument {
     }
 }
 
-/// Arguments of a queue, exchange or binding.
 struct ArgumentsOption: ParsableArguments {
     @Option(
         name: .customLong("arguments"), help: ArgumentHelp("Optional arguments, as a JSON object.", valueName: "json"))

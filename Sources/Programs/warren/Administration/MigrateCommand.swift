@@ -239,7 +239,7 @@ struct MigrationSourceOptions: ParsableArguments {
     }
 }
 
-/// Prints a migration's events. It leaves out progress reports that say little new, so that a log stays readable.
+/// Prints a migration's events. Progress reports are rate-limited, so that a log stays readable.
 private final class MigrationOutput: Sendable {
     private struct Shown {
         var time: ContinuousClock.Instant

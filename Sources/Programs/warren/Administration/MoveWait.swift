@@ -2,7 +2,7 @@ import ArgumentParser
 import ManagementClient
 import ManagementFormat
 
-/// The wait of the commands that change replicas. It ends when the replicas have the data, or when waiting cannot help.
+/// Waits after a change of replicas, until the new replicas have the data or waiting cannot help.
 struct MoveWait: ParsableArguments {
     /// How long the moves may show no progress before the command stops waiting for them.
     private static let stallLimit = Duration.seconds(10)
@@ -14,8 +14,8 @@ struct MoveWait: ParsableArguments {
     @Option(help: "Seconds to wait for the replicas to move.")
     var timeout = 3_600
 
-    /// Waits for the moves of one queue, or of all. What has not finished is reported, but is no failure, because the
-    /// cluster goes on with it.
+    /// Waits for the moves of one queue, or of all queues. An unfinished move is reported but is not a failure, because
+    /// the cluster continues it.
     func run(_ client: ManagementClient, for queue: QueueCommand.Name? = nil) async {
         guard !noWait else { return }
         var progress = Progress()

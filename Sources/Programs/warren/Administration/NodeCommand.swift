@@ -108,7 +108,7 @@ struct NodeOptions: ParsableArguments {
         return addresses
     }
 
-    /// How the environment may have caused a refusal.
+    /// Hints about environment variables that may have caused a failed login.
     fileprivate func loginHints(after failure: ManagementFailure) -> [String] {
         switch failure {
         case .refused(401, _) where token == nil && effectiveToken != nil:
@@ -160,13 +160,13 @@ extension ParsableArguments {
 protocol NodeCommand: AsyncParsableCommand {
     var connection: NodeOptions { get }
     var purpose: CommandPurpose { get }
-    /// Whether the command is about the node that is asked, so that no better connected node may answer instead.
+    /// Whether the command concerns the addressed node itself, so that no other node may answer in its place.
     var concernsOneNode: Bool { get }
-    /// Whether the command's own output says when it comes from a node outside the majority.
+    /// Whether the command's output has its own warning for a node outside the majority.
     var explainsItsView: Bool { get }
     /// The default of `--request-timeout`.
     var silenceLimit: Duration { get }
-    /// Whether a line on standard error may say that a node has not answered yet.
+    /// Whether to report on standard error that a node has not answered yet.
     var saysThatItWaits: Bool { get }
 
     /// - Returns: whether the command succeeded.
@@ -181,7 +181,7 @@ extension ReadingCommand {
 }
 
 extension NodeCommand {
-    /// The default is the purpose that is refused in doubt, so that a new command cannot change the wrong broker.
+    /// The default is the strictest purpose, so that a new command cannot change the wrong broker.
     var purpose: CommandPurpose { .change }
     var concernsOneNode: Bool { false }
     var explainsItsView: Bool { false }

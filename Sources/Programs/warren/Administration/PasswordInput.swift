@@ -2,7 +2,6 @@ import ArgumentParser
 import Foundation
 import Settings
 
-/// A password that a command reads from a file or from standard input.
 enum PasswordInput {
     static func firstLine(ofFile file: String) throws -> String {
         let handle = file == "-" ? FileHandle.standardInput : FileHandle(forReadingAtPath: file)

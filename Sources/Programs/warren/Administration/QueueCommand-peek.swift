@@ -57,7 +57,7 @@ extension QueueCommand {
             }
         }
 
-        /// The delivery order has no cursor, so the messages that do not fit into its one response follow by age.
+        /// Reads the messages beyond the first response. They come oldest first, as delivery order has no cursor.
         private func rest(after first: [JSON], _ client: ManagementClient) async throws(ManagementFailure) -> [JSON] {
             let messages = QueueMessages(client, queue: queue.path) { complain("\($0); trying again".printable) }
             let shown = Set(first.map { $0["id"] })

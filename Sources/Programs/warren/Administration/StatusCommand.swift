@@ -57,7 +57,6 @@ struct StatusCommand: ReadingCommand {
 }
 
 extension QueuePage.Paging {
-    /// Validates `--page` and `--page-size`.
     static func validate(number: Int?, size: Int) throws {
         guard number ?? 1 >= 1 else { throw ValidationError("--page must be at least 1.") }
         guard (1...largestSize).contains(size) else {

@@ -54,7 +54,7 @@ struct TopCommand: ReadingCommand {
         let first = once || !Terminal.isInteractive ? printed : view.pageRequest(height: Terminal.size.height)
         view.update(try await TopSample(client, first, clock: start))
         guard !once, let terminal = Terminal() else {
-            // Rates need two samples.
+            // A rate needs two samples.
             try? await Task.sleep(for: .seconds(interval))
             view.update(try await TopSample(client, printed, clock: start))
             for line in view.lines(width: .max, height: .max) { print(line.text) }

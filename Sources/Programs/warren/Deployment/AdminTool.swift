@@ -116,7 +116,7 @@ struct AdminTool: AsyncParsableCommand {
     }
 
     private func change(_ kind: String) async throws {
-        // A binding is deleted by a key that only a listing gives.
+        // Deleting a binding is unsupported, because it needs the `properties_key` from a listing.
         guard let route = Self.routes[kind], words[0] == "declare" || kind != "binding" else { throw Self.unsupported }
         var fields = try fields()
         let path = try route.split(separator: "/").map { part -> String in

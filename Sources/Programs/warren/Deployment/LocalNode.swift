@@ -7,7 +7,7 @@ import Settings
 /// The node on this machine, which probes and package scripts find through its own configuration.
 struct LocalNode {
     let configuration: ServerConfiguration
-    /// Whether a node would start with it.
+    /// Whether a node would start with this configuration.
     let isValid: Bool
     let plugins: Setting?
     var login: (user: String, password: String)

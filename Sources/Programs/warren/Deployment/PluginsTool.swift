@@ -51,7 +51,7 @@ struct PluginsTool {
             }
             try await save(enabled.filter { !names.contains($0) })
         default:
-            // Queues deduplicate without their plugin, so it only gets its warning.
+            // Deduplication is built in, so enabling its plugin only prints a warning.
             for warning in names.compactMap(EnabledPlugins.warning) { complain(warning) }
             guard names.allSatisfy({ EnabledPlugins.served.contains($0) || $0 == "rabbitmq_message_deduplication" })
             else {
@@ -66,7 +66,7 @@ struct PluginsTool {
         guard !changed.isEmpty else { return print("The plugins are unchanged.") }
         let path = SettingsLoader.pluginsFile(variables: ProcessInfo.processInfo.environment)
         let text = "[\(plugins.joined(separator: ","))].\n"
-        // A mounted file can only be overwritten, and one that root has copied into an image only be replaced.
+        // Try both ways: a bind-mounted file cannot be replaced, and a file that root owns cannot be overwritten.
         let isSaved = [true, false].contains { (try? text.write(toFile: path, atomically: $0, encoding: .utf8)) != nil }
         guard !changed.isDisjoint(with: EnabledPlugins.optional) else { return print("These features are built in.") }
         let next = try LocalNode.ofImage()
@@ -82,8 +82,8 @@ struct PluginsTool {
         try await restart(client, as: next)
     }
 
-    /// A node opens its listeners only when it starts. A restart disturbs nobody if it has no clients, no peers
-    /// and nothing transient.
+    /// Restarts the node, because it opens its listeners only at startup. The restart is refused if the node has
+    /// clients, peers, or transient queues or exchanges.
     private func restart(_ client: ManagementClient, as next: LocalNode) async throws {
         guard next.isValid,
             let nodes = try? await client.listNodes(), nodes.count == 1,
@@ -122,5 +122,5 @@ struct PluginsTool {
         return true
     }
 
-    /// The node's process ID means another process if this one is in another container.
+    /// Whether the process is a Warren server. From another container, the node's process ID may name any process.
 }

@@ -18,7 +18,7 @@ enum RabbitMQProbe: Equatable {
     /// Returns nil unless the words are a supported subcommand with its arguments.
     init?(_ words: [String]) {
         switch (words.first ?? "", words.count - 1) {
-        // There are no mirrored queues to wait for, but the Kubernetes operator's stop hook asks.
+        // There are no mirrored queues to wait for, but the Kubernetes operator's stop hook runs this command.
         case ("ping", 0), ("await_online_synchronized_mirror", 0): self = .alive
         case ("status", 0), ("check_running", 0), ("is_running", 0): self = .running
         case ("await_startup", 0), ("wait", 0...1): self = .startup

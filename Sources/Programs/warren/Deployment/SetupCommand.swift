@@ -17,7 +17,7 @@ struct SetupCommand {
     private let vhost: String
     private var listing: ToolListing
 
-    /// Returns nil if there is an option that it does not know, because ignoring that could change the effect.
+    /// Returns nil for an unknown option, because ignoring it could change the command's effect.
     init?(_ words: [String], vhost: String, listing: ToolListing) {
         guard let name = words.first else { return nil }
         (self.name, self.vhost, self.listing) = (name, vhost, listing)
@@ -153,7 +153,7 @@ struct SetupCommand {
     }
 
     private func listAction() -> Action? {
-        /// - Parameter columns: RabbitMQ's default ones, if the arguments can name others.
+        /// - Parameter columns: RabbitMQ's default columns. The arguments replace them unless `isFixed` is set.
         func list(_ path: [String], _ columns: [String], isFixed: Bool = false) -> Action {
             let shown = isFixed || arguments.isEmpty ? columns : arguments.flatMap { $0.components(separatedBy: ",") }
             return { try listing.print(try await $0.list(path), named: name.dropFirst(5), columns: shown) }

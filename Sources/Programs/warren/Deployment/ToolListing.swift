@@ -2,12 +2,12 @@ import ArgumentParser
 import ManagementClient
 import ManagementFormat
 
-/// Prints a list as RabbitMQ's tools do, because scripts cut and search it.
+/// Prints a list in the format of RabbitMQ's tools, because scripts parse it.
 struct ToolListing {
     var hasTitle = false
     var hasHeader = true
     var isJSON = false
-    /// As `rabbitmqadmin` prints by default.
+    /// Whether to draw borders, as `rabbitmqadmin` does by default.
     var isFramed = false
 
     func print(_ items: [JSON], named title: some StringProtocol, columns: [String]) throws {

@@ -9,7 +9,7 @@ struct ToolToken {
     let process: pid_t
     let secret: String
 
-    /// Only the image sets this variable.
+    /// Returns nil outside the container image, which alone sets `RABBITMQCTL_TOKEN_DIR`.
     private static func path(for configuration: ServerConfiguration) -> String? {
         let port = (configuration.plainManagement ?? configuration.secureManagement ?? configuration.management).port
         return ProcessInfo.processInfo.environment["RABBITMQCTL_TOKEN_DIR"].map { "\($0)/.rabbitmqctl-\(port)" }
@@ -27,7 +27,7 @@ struct ToolToken {
         return write(file, line, line.utf8.count) == line.utf8.count ? secret : nil
     }
 
-    /// Nil unless the node that wrote it is running.
+    /// Reads the token. Returns nil unless the node that wrote it is running.
     init?(of configuration: ServerConfiguration) {
         let text = Self.path(for: configuration).flatMap { try? String(contentsOfFile: $0, encoding: .utf8) }
         guard let words = text?.split(separator: " "), words.count == 2, let process = pid_t(words[0]),

@@ -147,7 +147,7 @@ struct ChaosCommands: AsyncParsableCommand {
         }
 
         func run(on cluster: Cluster) async throws {
-            // A script has to work without a measurement too.
+            // This is only a warning, so that a script also works without a measurement.
             if !cluster.announce(.mark, name) { Output.warn("no measurement is running; not marked: \(name)") }
         }
     }

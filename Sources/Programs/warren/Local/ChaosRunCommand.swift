@@ -26,7 +26,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
             It can also run 'warren' commands, which then address this cluster.
             """)
 
-    /// Marks the processes of the command. A name that begins with `WARREN_` would be a setting for a node.
+    /// The variable that marks the command's processes. A node would read a `WARREN_` variable as a setting.
     private static let marker = "CHAOS_RUN_DIRECTORY"
 
     @Option(
@@ -170,7 +170,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
         for node in cluster.members where kinds.contains(where: \.needsOwnDisk) { try await node.disk.create() }
     }
 
-    /// Whether a seed fixes the nodes too, as scripts with a list of faults of nodes rely on.
+    /// Whether the seed also determines the target nodes. Scripts that list only node faults rely on that.
     private var seedFixesNodes: Bool {
         !aim && faults?.isNone == false && (try? kinds())?.allSatisfy { $0.stormKind != nil } == true
     }

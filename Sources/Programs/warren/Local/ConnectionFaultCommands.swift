@@ -30,7 +30,7 @@ struct ConnectionChoice: ParsableArguments {
         return node == "all" ? nil : try await roles.target(node, in: cluster)
     }
 
-    /// - Returns: the connections that the fault affects, in words.
+    /// - Returns: a description of the affected connections.
     func strike(_ kind: ConnectionFault, in cluster: Cluster) async throws -> String {
         let target = try await target(in: cluster)
         if ClientRelayControl(cluster).isOn { cluster.announce(.fault, "\(kind.rawValue) \(target?.label ?? "all")") }

@@ -26,7 +26,8 @@ struct DemoCommand: LocalSubcommand {
         try await Shutdown(cluster).stop()
         let cluster = try await Startup().run(on: cluster)
         try await measure(cluster)
-        // The UI's relay comes after the measurement, which it would slow down, and its restarts before the load.
+        // The UI starts after the measurement, which its relay would slow down, and before the load, because inserting
+        // the relay restarts the nodes.
         MeasuringOutput.status("starting the live view")
         let ui = LocalUI(cluster)
         do { try await ui.start(isQuiet: true) } catch LocalFailure.failed(let reason) {

@@ -9,7 +9,7 @@ private let ownDiskNote = """
     """
 
 extension RoleOptions {
-    /// Finds the target, and gives it its own file system. That restarts the node, so a role can pass to another one.
+    /// Finds the target and gives it its own file system. That restarts the node, so its role may move to another node.
     fileprivate func targetWithOwnDisk(
         _ word: String, in cluster: Cluster, check: () throws -> Void = {}
     ) async throws -> FaultTarget {

@@ -5,7 +5,7 @@ import Primitives
 enum DurationArgument {
     private static let millisecondsPerUnit = ["ms": 1.0, "s": 1e3, "sec": 1e3, "m": 6e4, "min": 6e4, "h": 3.6e6]
 
-    /// - Parameter unit: the milliseconds of the option's own unit, which a bare number and the result have.
+    /// - Parameter unit: the option's unit in milliseconds. A bare number and the result are in that unit.
     private static func value(of text: String, unit: Double) throws -> Double {
         if let number = Double(text) { return number }
         let suffix = String(text.reversed().prefix(while: \.isLetter).reversed())

@@ -1,13 +1,12 @@
 import ArgumentParser
 import LocalCluster
 
-/// The node that a fault is aimed at.
 struct FaultTarget {
     let node: ClusterNode
-    /// `leader` or `follower`, if the user named the node so.
+    /// `leader` or `follower`, if the user chose the node by its role.
     let role: String?
 
-    /// How a measurement names it.
+    /// The target's name in a measurement's report.
     var label: String { "\(node.number)" + (role.map { " (\($0))" } ?? "") }
 }
 
@@ -23,7 +22,7 @@ struct RoleOptions: ParsableArguments {
 
     static func isRole(_ word: String) -> Bool { ["leader", "follower"].contains(word.lowercased()) }
 
-    /// - Parameter other: a node that `follower` must not stand for.
+    /// - Parameter other: a node that `follower` must not resolve to.
     func target(_ word: String, in cluster: Cluster, besides other: ClusterNode? = nil) async throws -> FaultTarget {
         guard Self.isRole(word) || word.contains(where: \.isNumber) else {
             throw LocalFailure.failed("expected a node number, not '\(word)'; 'leader' and 'follower' also name a node")

@@ -7,7 +7,7 @@ import Primitives
 
 /// The background process of the load, and the file in which it keeps its totals.
 struct LocalLoad {
-    /// The load discards other messages in its queue, so that must not be one of the user's.
+    /// The load discards foreign messages in its queue, so the name must not collide with a user's queue.
     static let queue = "warren.load"
 
     private let cluster: Cluster
@@ -38,9 +38,9 @@ struct LocalLoad {
 
     var switches: LoadSwitches { LoadSwitches(cluster) }
 
-    /// Starts the process unless it is running. While the UI shows the account, the new process continues it.
+    /// Starts the process unless it is running. While the UI runs, the new process continues the previous totals.
     ///
-    /// - Parameter needsViewer: the load ends when nobody has looked at it for ten minutes.
+    /// - Parameter needsViewer: whether the load stops once its status has not been read for ten minutes.
     func launch(needsViewer: Bool) throws {
         try switches.resume()
         if !needsViewer || !cluster.load.isRunning { try switches.requireViewer(needsViewer) }
@@ -84,7 +84,7 @@ struct LocalLoad {
         }
     }
 
-    /// The UI can switch the load on during an outage. It then begins when the cluster is back.
+    /// Retries the declaration while the UI runs, because the UI can switch the load on during an outage.
     private func awaitQueue() async throws {
         var lastReason = ""
         while true {
@@ -98,7 +98,7 @@ struct LocalLoad {
         }
     }
 
-    /// Pauses the load while a measurement runs, and says so.
+    /// Pauses the load while a measurement runs, and prints a warning.
     func pausing<Value>(_ measurement: () async throws -> Value) async throws -> Value {
         guard cluster.load.isRunning, !switches.isPaused else { return try await measurement() }
         try switches.pause()
@@ -113,8 +113,8 @@ struct LocalLoad {
         return cluster.load.isRunning && !switches.isPaused ? totals : nil
     }
 
-    /// Waits until the load is served again after a fault and has accounted for the messages that were at risk, and
-    /// says how that went.
+    /// Waits until the load gets confirms again after a fault and has checked the messages that were at risk. Then
+    /// prints the result.
     ///
     /// - Returns: false if one of these messages is lost or still missing.
     @discardableResult

@@ -18,7 +18,7 @@ struct NetworkFaultOptions: ParsableArguments {
     @OptionGroup var roles: RoleOptions
 
     /// - Parameter whole: the word that stands for the whole cluster.
-    /// - Returns: the traffic, the nodes that were named, and how a measurement names them.
+    /// - Returns: the affected traffic, the numbers of the named nodes, and the label for a measurement's report.
     private func scope(
         of word: String, whole: String, in cluster: Cluster
     ) async throws -> (scope: NetworkScope, ends: [Int], label: String) {

@@ -5,7 +5,7 @@ import Primitives
 
 /// The local cluster while `warren failover` or `warren storm` measures it.
 struct ProbedCluster {
-    /// What the user has asked to add for the time of the measurement.
+    /// The network and disk delays to add during the measurement.
     struct Conditions {
         /// Milliseconds in each direction.
         var latency: UInt32 = 0
@@ -19,8 +19,8 @@ struct ProbedCluster {
     /// The nodes that had their own file systems before the measurement, and keep them afterwards.
     private let hadOwnDisk: Set<Int>
 
-    /// Heals the cluster and starts all of its nodes. It keeps the relay that the cluster has, and adds one only if a
-    /// delay or a partition is impossible without.
+    /// Heals the cluster and starts all of its nodes. An existing relay is kept, and a new one is added only if a delay
+    /// or a partition needs it.
     ///
     /// - Throws: if another command is measuring the cluster with faults of its own.
     init(for command: String, hasCuts: Bool, conditions: Conditions = Conditions()) async throws {
@@ -55,7 +55,7 @@ struct ProbedCluster {
         ProbeNetwork(latency: RelayControl(cluster).mode.latency.map { $0 + conditions.latency })
     }
 
-    /// Whether every node's data is on an image, or can move to one.
+    /// Whether every node's data is on a disk image, or can be moved to one.
     var canCutPower: Bool { !members.contains(where: \.disk.isUsers) }
 
     /// Returns what other commands have done to the cluster since the last call.
@@ -69,8 +69,8 @@ struct ProbedCluster {
     var streamProtocol: HostPortAddresses? { list { $0.address(.stream) } }
     var mqtt: HostPortAddresses? { list { $0.address(.mqtt) } }
 
-    /// Runs a measurement under the conditions, while the load pauses. Afterwards it ends the conditions, and takes
-    /// away the file systems that the faults have needed.
+    /// Runs a measurement with the delays added and the load paused. Afterwards it removes the delays, and the file
+    /// systems that were created for faults.
     func measuring(_ measurement: () async throws -> Void) async throws {
         let relay = RelayControl(cluster)
         defer { file.remove() }

@@ -4,7 +4,7 @@ import Foundation
 import LocalCluster
 import Primitives
 
-/// The user's command during `warren measure`.
+/// The user's fault-injection command, which `warren measure` runs.
 struct ChaosScript {
     let command: [String]
     let cluster: Cluster
@@ -23,7 +23,7 @@ struct ChaosScript {
 
     /// Runs the command, in which `warren` is this executable.
     ///
-    /// - Returns: its exit status; nil if a signal to this program or the deadline has ended it.
+    /// - Returns: the command's exit status; nil if the deadline or a signal to this process ended it.
     func run(until deadline: Instant) async -> Int32? {
         let tools = FileManager.default.temporaryDirectory.appending(path: "warren-\(UUID())").path
         defer { try? FileManager.default.removeItem(atPath: tools) }
@@ -55,7 +55,7 @@ struct ChaosScript {
             if let status { return isInterrupted ? nil : status }
             try? await Task.sleep(for: .milliseconds(20))
         }
-        // Nodes that the script has restarted must stay, so its orphans are not searched for.
+        // The script's orphaned processes are left alone, because they include the nodes that it restarted.
         Subprocess.terminate(child, markedBy: nil)
         _ = Subprocess.status(of: child, waits: false)
         return nil

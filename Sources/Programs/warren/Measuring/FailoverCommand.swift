@@ -8,7 +8,7 @@ import Primitives
 
 extension ClientPlacement: ExpressibleByArgument {}
 
-/// The faults of a trial. The help and the shell's completion offer their usual spellings.
+/// The faults of a trial. The help and shell completion list their canonical names.
 struct FailoverFaults: ExpressibleByArgument {
     var list = FaultList("kill")
     var defaultValueDescription: String { list.names.joined(separator: ",") }
@@ -20,7 +20,6 @@ struct FailoverFaults: ExpressibleByArgument {
     init?(argument: String) { list = FaultList(argument) }
 }
 
-/// Targets separated by commas.
 struct FailoverTargets: ExpressibleByArgument {
     var targets = [FailoverTarget.queue]
     var defaultValueDescription: String { targets.map(\.rawValue).joined(separator: ",") }

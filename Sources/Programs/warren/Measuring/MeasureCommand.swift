@@ -155,7 +155,7 @@ struct MeasureCommand: AsyncParsableCommand {
         return nil
     }
 
-    /// - Returns: why the cluster is not whole again.
+    /// - Returns: the reasons why the cluster could not be healed.
     private func heal(_ cluster: Cluster) async -> [String] {
         // The faults may be those of another measurement, which heals when it ends.
         guard !cluster.measurements.contains(where: { $0.isOfCluster && $0.process != "\(getpid())" }) else {

@@ -35,7 +35,7 @@ struct MeasuredAddresses: ParsableArguments {
         } catch {
             throw ValidationError("--amqp: \(error)")
         }
-        // An address without a password has the default one, which fits only the default user.
+        // An address without a password gets the default password, which is valid only for the default user.
         let defaults = ClientSettings()
         let hasNone = !amqp.contains(":\(defaults.password)@")
         let lacking = addresses.indices.filter { hasNone && addresses[$0].password == defaults.password }

@@ -5,7 +5,6 @@ package import FaultProbes
 import Foundation
 import LocalCluster
 
-/// AMQP addresses, separated by commas.
 struct AMQPAddresses: ExpressibleByArgument {
     var addresses: [ClientSettings]
 

@@ -14,7 +14,7 @@ struct ReportOptions: ParsableArguments {
 
     /// Checks that the output files can be written, so that a long run is not wasted, and describes the run.
     ///
-    /// - Parameter hidden: how many arguments at the end are another program's, whose passwords cannot be recognized.
+    /// - Parameter hidden: the number of trailing arguments to hide, because another program's may contain passwords.
     func begin(alsoWriting others: [String?], hiding hidden: Int = 0) throws(BenchError) -> RunEnvironment {
         for case let path? in [report] + others { try ReportFile.checkWritable(path) }
         var arguments = ["warren"] + CommandLine.arguments.dropFirst().dropLast(hidden) + (hidden > 0 ? ["..."] : [])
@@ -30,7 +30,7 @@ struct ReportOptions: ParsableArguments {
         MeasuringOutput.print("\nReport: \(report)")
     }
 
-    /// Writes the JSON of a run. That of an interrupted one does not replace a file, which may be a baseline.
+    /// Writes a run's JSON. An interrupted run does not replace an existing file, which may be a baseline.
     func write(json: @autoclosure () -> String, to path: String?, isInterrupted: Bool = false) throws(BenchError) {
         guard var path else { return }
         let attributes = try? FileManager.default.attributesOfItem(

@@ -128,7 +128,7 @@ struct StormCommand: MeasuringCommand {
         _ = try namedKinds()
     }
 
-    /// Nil for all that can be injected.
+    /// Returns nil if every available fault is selected.
     private func namedKinds() throws -> [StormFaultKind]? {
         guard let faults, !faults.isAll else { return nil }
         return try validating { try faults.stormKinds(among: StormFaultKind.allCases) }
@@ -171,7 +171,7 @@ struct StormCommand: MeasuringCommand {
         options.network = network.value
         options.seconds = seconds
         options.seed = seed ?? UInt64.random(in: 1..<1 << 32)
-        // The scripts of another cluster need not have one that cuts the power.
+        // Power cuts are not a default, because another cluster may have no script for them.
         options.faults = try localKinds.value ?? namedKinds() ?? StormFaultKind.allCases.filter { !$0.isPowerCut }
         if let features { options.features = features.features }
         options.queues = queues
@@ -202,7 +202,7 @@ struct StormCommand: MeasuringCommand {
 }
 
 extension StormManagement {
-    /// - Parameter user: has the name and password of an administrator.
+    /// - Parameter user: an administrator's login.
     fileprivate init(_ nodes: [NodeAddress], as user: ClientSettings) {
         let clients = nodes.map {
             ManagementClient(nodes: [$0], user: user.user, password: user.password, silenceLimit: .seconds(10))

@@ -92,7 +92,7 @@ extension QueueCommand {
             return true
         }
 
-        /// Falls back on `--first-death`, which scripts for release 0.3.0 mean, if the selection is empty without it.
+        /// Adds `--first-death` if nothing matches without it. Scripts written for release 0.3.0 expect that behaviour.
         private func withMatchingDeath(_ messages: QueueMessages) async throws -> Redrive {
             // A resumed command may find nothing because it has finished.
             guard selection.namesDeath, selection.firstDeath == nil, selection.after == nil, selection.end == nil,

@@ -62,7 +62,7 @@ struct SelectionOptions: ParsableArguments {
     var count: Int64? { counts.first }
     var effectiveState: State { parked ? .parked : state ?? .ready }
 
-    /// Whether the user has said which messages are meant. A state or a range alone does not say so.
+    /// Whether the user has selected messages explicitly. A state or a range alone is not enough.
     var isExplicit: Bool { all || count != nil || !id.isEmpty || !conditions.isEmpty }
 
     var namesDeath: Bool { origin != nil || !reason.isEmpty }

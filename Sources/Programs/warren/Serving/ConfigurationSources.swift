@@ -18,7 +18,6 @@ struct ConfigurationSources: ParsableArguments {
         name: .customLong("set"), help: ArgumentHelp("Override a setting. May be repeated.", valueName: "key=value"))
     var overrides: [String] = []
 
-    /// Returns the settings of `--set`.
     private func arguments(_ problems: inout [ConfigurationError]) -> [Setting] {
         var settings: [Setting] = []
         for override in overrides {
@@ -106,7 +105,7 @@ struct ConfigurationSources: ParsableArguments {
         return found
     }
 
-    /// Returns the configuration with which the server runs, and the one for data of a lone node, if that differs.
+    /// Returns the server's configuration, and the fallback for a single-node cluster's data directory if that differs.
     ///
     /// - Throws: an error that lists all problems, one per line.
     func load() throws(ConfigurationError) -> (ServerConfiguration, alone: ServerConfiguration?) {

@@ -5,7 +5,7 @@ import NIOCore
 
 /// Returns freed memory to the system when the node is idle or short of memory.
 struct HeapTrimmer {
-    /// When the program's code pages are released. Half of the code that runs at startup never runs again.
+    /// The uptime at which code pages are released. Half of the code that runs at startup never runs again.
     private static let startSeconds = 10
     /// The minimum interval between trims that are not caused by heap growth.
     private static let leastPauseSeconds = 5.0
@@ -19,7 +19,7 @@ struct HeapTrimmer {
     private var isStarting = true
     private var wasQuiet = false
     private var busy = processorSeconds()
-    /// When an idle node trims even without growth, because memory that was freed after the last trim stays resident.
+    /// The next time at which an idle node trims without heap growth, because freed memory otherwise stays resident.
     private var nextTrimming = ContinuousClock.now
 
     /// - Parameters:

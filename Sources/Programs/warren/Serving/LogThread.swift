@@ -13,7 +13,6 @@ final class LogThread: TextOutputStream, @unchecked Sendable {
     // `condition` guards the next three properties.
     private var backlog = LineBacklog(limit: LogThread.limit)
     private var isWriting = false
-    /// The number of chunks written so far.
     private var taken = 0
 
     private let output: DescriptorStream

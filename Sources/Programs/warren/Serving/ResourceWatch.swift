@@ -48,7 +48,6 @@ final class ResourceWatch: Sendable {
     }
 }
 
-/// The text of a small file; nil when it cannot be read.
 func readText(_ path: String) -> String? { try? String(contentsOfFile: path, encoding: .utf8) }
 
 extension ResourceReading {

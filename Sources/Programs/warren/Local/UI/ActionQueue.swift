@@ -18,7 +18,7 @@ actor ActionQueue {
 
     private let executor = BlockingExecutor()
     private var last: Task<Void, any Error>?
-    /// The running action and those that wait.
+    /// The number of running and waiting actions.
     private var count = 0
     private var isClosed = false
 
@@ -41,7 +41,7 @@ actor ActionQueue {
         }
     }
 
-    /// Collects the processes that actions have started and that have exited. A running action may need their status.
+    /// Reaps exited child processes, unless an action is running, which may need their exit status.
     func reapChildren() {
         while count == 0 && waitpid(-1, nil, WNOHANG) > 0 {}
     }

@@ -1,7 +1,7 @@
 import ManagementFormat
 import Primitives
 
-/// Keeps the timelines of failovers, which the nodes forget when they restart, and decides when to ask for them.
+/// Keeps failover timelines, which a node loses when it restarts, and schedules the requests for them.
 struct FailoverArchive {
     private static let limit = 20
     /// The pauses between the requests after a change. A timeline grows until the first confirm.

@@ -4,14 +4,14 @@ import LocalCluster
 import Primitives
 import Synchronization
 
-/// Logs the faults of a cluster with their outages. The page's actions announce themselves. All other faults are found
-/// by comparing the cluster's condition with the previous one, which also notices a crash or a plain `kill`.
+/// Logs a cluster's faults with their outages. The UI's actions are logged directly. Other faults, including a crash or
+/// a plain `kill`, are found by comparing the cluster's condition with the previous one.
 final class FaultWatch: Sendable {
     private struct State {
         var log = FaultLog()
         var condition: ClusterCondition
         var observedAt = Instant.now()
-        /// While it is set, changes are the effects of an action that is in the log already.
+        /// Set during an action, whose effects must not be logged a second time.
         var isActing = false
 
         mutating func add(_ text: String, isRepair: Bool, at time: Instant) {
@@ -32,7 +32,7 @@ final class FaultWatch: Sendable {
         state.withLock { state in
             let now = Instant.now()
             let condition = ClusterCondition(cluster)
-            // A change gets the earliest time at which it can have happened, so that all of its outage follows it.
+            // A change is logged at the previous observation's time, so that its whole outage comes after it.
             for change in condition.changes(since: state.condition) where !state.isActing {
                 state.add(change.text, isRepair: change.isRepair, at: state.observedAt)
             }

@@ -4,17 +4,17 @@ import ManagementClient
 import ManagementFormat
 import Primitives
 
-/// What each node says about its replica of the load's queue. Only a page's request makes it ask the nodes.
+/// Each node's Raft state for the load's queue. The nodes are queried only when a browser requests the state.
 actor RaftReadings {
     private static let path = ["warren", "raft", "/", LocalLoad.queue]
-    /// Several pages share a reading that is younger than this.
+    /// Browser tabs share a reading that is younger than this.
     private static let freshness = Interval.milliseconds(40)
-    /// How long a page waits for a node. A later answer serves the page's next request.
+    /// How long a browser's request waits for a node. A later answer is used for the next request.
     private static let waitLimit = Interval.milliseconds(100)
     private static let lifetime = Interval.seconds(2)
 
     private let cluster: Cluster
-    /// By the nodes' numbers.
+    /// The latest answers, by node number.
     private var answers: [Int: (body: JSON, time: Instant)] = [:]
     /// When each unanswered request began. A node has at most one.
     private var requests: [Int: Instant] = [:]

@@ -12,7 +12,7 @@ enum UIAction: Sendable {
     case restart(ClusterNode)
     case cut(ClusterNode, ClusterNode)
     case reconnect(ClusterNode, ClusterNode)
-    /// `publish` is the number of unconfirmed messages for the log of the node, which then has to be the leader.
+    /// `publish` is the number of unconfirmed messages to append to the node's log. If it is not 0, the node must lead.
     case isolate(ClusterNode, publish: Int)
     case delay(milliseconds: UInt32)
     case heal

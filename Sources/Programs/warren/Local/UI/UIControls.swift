@@ -3,7 +3,7 @@ import Glibc
 import LocalCluster
 import ManagementFormat
 
-/// Performs the page's actions with the means of `warren chaos`, so that each can undo the faults of the other.
+/// Performs the UI's actions with the same mechanisms as `warren chaos`, so that either can undo the other's faults.
 ///
 /// No action waits until a node is ready, because that may take another action.
 struct UIControls {

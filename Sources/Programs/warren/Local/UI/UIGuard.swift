@@ -29,7 +29,7 @@ struct UIGuard: RouterMiddleware {
         func values(_ name: String) -> [String] {
             request.headers.filter { $0.name.canonicalName == name }.map { $0.value.lowercased() }
         }
-        // Another name may be an attacker's that resolves to this machine. A tunnel may change the port.
+        // Other host names are refused to prevent DNS rebinding. Any port is allowed, because a tunnel may change it.
         let host = request.head.authority?.lowercased() ?? ""
         let parts = host.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
         guard parts[0] == "127.0.0.1" || parts[0] == "localhost", parts.count == 1 || UInt16(parts[1]) != nil else {
@@ -52,7 +52,6 @@ struct UIGuard: RouterMiddleware {
 }
 
 extension Response {
-    /// An answer of the local UI.
     static func local(_ body: JSON, status: HTTPResponse.Status = .ok) -> Response {
         Response(
             status: status, headers: [.contentType: "application/json", .cacheControl: "no-store"],
