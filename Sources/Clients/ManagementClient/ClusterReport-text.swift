@@ -14,7 +14,7 @@ extension ClusterReport {
             failedLinkNotes, incompleteReplicaNotes, parkedNotes, zoneNotes, voterZoneNotes,
         ].joined()
         sections += notes.map { $0.printable.wrapped(to: Self.width) }
-        if let course = ClusterTrends.table(overview) { sections.append(course.text) }
+        if let trends = ClusterTrends.table(overview) { sections.append(trends.text) }
         if !page.queues.isEmpty {
             sections.append(QueueListing.table(page.queues, names: view.names, width: Self.width))
         }

@@ -53,7 +53,7 @@ package struct ClusterReport: Sendable {
         } else {
             leaders = try await QueueLeaders.ask(client, nodes: view.nodes)
         }
-        if case .page(let wish) = extent { page = try await QueuePage.ask(client, wish, of: leaders.count) }
+        if case .page(let paging) = extent { page = try await QueuePage.ask(client, paging, of: leaders.count) }
     }
 
     /// Adds incomplete replicas, failed links, parked messages and the queues that depend on a single zone.
@@ -143,8 +143,8 @@ package struct ClusterReport: Sendable {
         if !foreignNodes.isEmpty { parts.append("DNS shows another cluster: \(foreignNodes.joined(separator: ", "))") }
         if case let down = nodes(.down), !down.isEmpty { parts.append(clause(down, "down")) }
         for node in nodes(.unreachable) {
-            let witnesses = names.list(view.witnesses(of: node))
-            parts.append("\(names[node]) is reachable from \(witnesses) but not from \(names[view.observer])")
+            let reachingPeers = names.list(view.reachingPeers(of: node))
+            parts.append("\(names[node]) is reachable from \(reachingPeers) but not from \(names[view.observer])")
         }
         parts += nodes.unlinkedPairs.map { "\(names.list($0)) are not connected" }
         if !unreadyNodes.isEmpty { parts.append(clause(unreadyNodes, "not ready")) }
@@ -165,11 +165,11 @@ package struct ClusterReport: Sendable {
     /// Conditions that need attention, but do not make the cluster unhealthy.
     var warnings: [String] {
         let count = failedShovels + failedFederationLinks
-        return alarmClauses + copyClauses + zoneClauses
+        return alarmClauses + joiningReplicaClauses + zoneClauses
             + (count == 0 ? [] : ["\(count) \(count == 1 ? "link has" : "links have") failed"])
     }
 
-    private var copyClauses: [String] {
+    private var joiningReplicaClauses: [String] {
         let count = replicas(with: page.queues).count { $0.joining != nil }
         return count == 0 ? [] : ["\(count) \(count == 1 ? "queue has" : "queues have") replicas without the data yet"]
     }

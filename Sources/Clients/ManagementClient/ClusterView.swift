@@ -44,7 +44,7 @@ struct ClusterView: Sendable {
     private static let heartbeatMicroseconds: UInt64 = 200_000
 
     /// The nodes that have just received a heartbeat from `name`.
-    func witnesses(of name: String) -> [String] {
+    func reachingPeers(of name: String) -> [String] {
         func isFresh(_ link: PeerLinkView) -> Bool { link.silence_microseconds ?? .max < Self.heartbeatMicroseconds }
         return nodes.filter { ($0.cluster_links ?? []).contains { $0.name == name && isFresh($0) } }
             .map(\.name).filter { $0 != observer }
@@ -52,7 +52,7 @@ struct ClusterView: Sendable {
 
     func state(of node: NodeStatus) -> NodeState {
         let state = NodeState(node)
-        return state == .down && (isIsolated || !witnesses(of: node.name).isEmpty) ? .unreachable : state
+        return state == .down && (isIsolated || !reachingPeers(of: node.name).isEmpty) ? .unreachable : state
     }
 
     /// A warning, without a final period, that the view of an isolated observer may be misleading.

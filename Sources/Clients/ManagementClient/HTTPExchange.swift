@@ -96,7 +96,7 @@ enum HTTPExchangeFailure: Error, CustomStringConvertible {
         }
     }
 
-    var mayBeDone: Bool {
+    var mayHaveExecuted: Bool {
         switch self {
         case .notAccepted, .notAsked: false
         case .silent, .closed, .cancelled, .tooLong, .broken: true

@@ -19,7 +19,7 @@ struct HedgedRequest: Sendable {
         case failed([String])
     }
 
-    private enum Turn: Sendable {
+    private enum Event: Sendable {
         case answered(NodeAddress, HTTPResponse)
         case failed(NodeAddress, HTTPExchangeFailure)
         /// The node at this index has not answered in time.
@@ -31,35 +31,35 @@ struct HedgedRequest: Sendable {
     private static let silence = Duration.seconds(5)
 
     func run(_ nodes: [NodeAddress]) async -> Outcome {
-        await withTaskGroup(of: Turn.self) { group in
+        await withTaskGroup(of: Event.self) { group in
             defer { group.cancelAll() }
             if onSilence != nil { group.addTask { await HedgedRequest.pause(HedgedRequest.silence, .silent) } }
             var asked = 0
             var waiting: [NodeAddress] = []
             var reasons: [String] = []
-            var mayBeDone = false
+            var mayHaveExecuted = false
             var isNextDue = true
             while true {
                 if isNextDue, asked < nodes.count {
                     let node = nodes[asked]
                     asked += 1
                     waiting.append(node)
-                    group.addTask { await turn(of: node) }
+                    group.addTask { await event(of: node) }
                     if let hedgeDelay {
                         group.addTask { [asked] in await HedgedRequest.pause(hedgeDelay, .late(asked)) }
                     }
                 }
                 isNextDue = false
-                guard !waiting.isEmpty, let turn = await group.next() else { return .failed(reasons) }
-                switch turn {
+                guard !waiting.isEmpty, let event = await group.next() else { return .failed(reasons) }
+                switch event {
                 case .answered(let node, let answer):
-                    return .answered(node, answer, mayBeRepeated: mayBeDone || waiting.count > 1)
+                    return .answered(node, answer, mayBeRepeated: mayHaveExecuted || waiting.count > 1)
                 case .failed(let node, let failure):
                     waiting.removeAll { $0 == node }
                     reasons.append("\(node) \(failure)")
-                    if failure.mayBeDone {
+                    if failure.mayHaveExecuted {
                         guard hedgeDelay != nil else { return .failed(reasons) }
-                        mayBeDone = true
+                        mayHaveExecuted = true
                     }
                     isNextDue = true
                 case .late(let index): isNextDue = index == asked
@@ -69,7 +69,7 @@ struct HedgedRequest: Sendable {
         }
     }
 
-    private func turn(of node: NodeAddress) async -> Turn {
+    private func event(of node: NodeAddress) async -> Event {
         do throws(HTTPExchangeFailure) {
             return .answered(node, try await ask(node))
         } catch {
@@ -77,8 +77,8 @@ struct HedgedRequest: Sendable {
         }
     }
 
-    private static func pause(_ time: Duration, _ turn: Turn) async -> Turn {
+    private static func pause(_ time: Duration, _ event: Event) async -> Event {
         try? await Task.sleep(for: time)
-        return turn
+        return event
     }
 }

@@ -6,7 +6,7 @@ package struct LocalClock: Sendable {
     /// The accepted forms, for help texts and errors.
     package static let examples = "14:00, 2026-03-01, '2026-03-01 14:00', 2026-03-01T13:00:00Z or an age such as 30m"
     /// A range whose end is an earlier time of day than its start crosses midnight, if it is at most this long.
-    private static let longestNight: Int64 = 12 * 3_600_000
+    private static let longestOvernightRange: Int64 = 12 * 3_600_000
 
     package let now: Int64
     private var calendar = Calendar(identifier: .gregorian)
@@ -28,7 +28,7 @@ package struct LocalClock: Sendable {
         func time(days: Int) -> Int64? { self.time(clock, days: days, after: start ?? now) }
         guard let sameDay = time(days: 0) else { return nil }
         guard let start else { return sameDay <= now ? sameDay : time(days: -1) }
-        guard sameDay <= start, let next = time(days: 1), next - start <= LocalClock.longestNight else {
+        guard sameDay <= start, let next = time(days: 1), next - start <= LocalClock.longestOvernightRange else {
             return sameDay
         }
         return next

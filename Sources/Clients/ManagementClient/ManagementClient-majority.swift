@@ -42,17 +42,17 @@ extension ManagementClient {
     @discardableResult
     func preferBestConnected() async -> String? {
         let addresses = addresses
-        let standings = await withTaskGroup(of: NodeReachability?.self) { group -> [NodeReachability] in
+        let results = await withTaskGroup(of: NodeReachability?.self) { group -> [NodeReachability] in
             defer { group.cancelAll() }
             for address in addresses { group.addTask { await self.reachability(of: address) } }
-            var standings: [NodeReachability] = []
+            var results: [NodeReachability] = []
             for await case let reachability? in group {
                 if reachability.isInMajority { return [reachability] }
-                standings.append(reachability)
+                results.append(reachability)
             }
-            return addresses.compactMap { address in standings.first { $0.address == address } }
+            return addresses.compactMap { address in results.first { $0.address == address } }
         }
-        guard let best = standings.max(by: { $0.reach < $1.reach }) else { return nil }
+        guard let best = results.max(by: { $0.reach < $1.reach }) else { return nil }
         prefer(best.address)
         return best.caveat
     }

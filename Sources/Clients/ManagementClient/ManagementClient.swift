@@ -100,7 +100,7 @@ package actor ManagementClient {
     }
 
     /// Returns nil if the path does not exist, for example in an older release.
-    func getIfThere(_ path: [String]) async throws(ManagementFailure) -> JSON? {
+    func getIfPresent(_ path: [String]) async throws(ManagementFailure) -> JSON? {
         do {
             return try await get(path)
         } catch .refused(let status, _) where status == 404 || status == 405 {
@@ -232,7 +232,7 @@ package actor ManagementClient {
         }
     }
 
-    func passOver() { nodes = Array(nodes.dropFirst() + nodes.prefix(1)) }
+    func preferNextNode() { nodes = Array(nodes.dropFirst() + nodes.prefix(1)) }
 
     /// Returns a single-node client for each node. `limit` can only shorten the response timeout.
     func clients(silenceLimit limit: Duration) -> [ManagementClient] {

@@ -18,7 +18,7 @@ package struct QueueFailovers: Sendable {
 
     /// - Throws: 404 only if there is no such queue.
     package init(_ client: ManagementClient, vhost: String, queue: String) async throws(ManagementFailure) {
-        guard let answer = try await client.getIfThere(["warren", "raft", vhost, queue, "failovers"]) else {
+        guard let answer = try await client.getIfPresent(["warren", "raft", vhost, queue, "failovers"]) else {
             // A node without this route also returns 404, so check whether the queue exists.
             _ = try await client.get(["queues", vhost, queue])
             throw .refused(

@@ -9,7 +9,7 @@ package struct QueueFindings: Sendable {
 
     /// - Throws: 404 only if there is no such queue.
     package init(_ client: ManagementClient, queue path: [String]) async throws(ManagementFailure) {
-        if let answer = try await client.getIfThere(path + ["why"]) {
+        if let answer = try await client.getIfPresent(path + ["why"]) {
             json = answer
             return
         }

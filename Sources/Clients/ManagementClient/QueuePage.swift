@@ -50,32 +50,33 @@ package struct QueuePage: Sendable {
     }
 
     /// - Parameter total: the number of queues in the previous response.
-    static func ask(_ client: ManagementClient, _ wish: Paging, of total: Int) async throws(ManagementFailure) -> Self {
-        var wish = wish
-        wish.number = min(wish.number, wish.pages(for: total))
+    static func ask(_ client: ManagementClient, _ paging: Paging, of total: Int) async throws(ManagementFailure) -> Self
+    {
+        var paging = paging
+        paging.number = min(paging.number, paging.pages(for: total))
         let answer: JSON
         do {
-            answer = try await client.get(["queues"], query: wish.query)
-        } catch .refused(status: 400, _) where wish.number > 1 {
+            answer = try await client.get(["queues"], query: paging.query)
+        } catch .refused(status: 400, _) where paging.number > 1 {
             // Queues were deleted since `total` was read, so the page no longer exists.
-            wish.number = 1
-            answer = try await client.get(["queues"], query: wish.query)
+            paging.number = 1
+            answer = try await client.get(["queues"], query: paging.query)
         }
         if let all = answer.array { return QueuePage(all) }
-        return QueuePage(answer["items"]?.array ?? [], paging: wish)
+        return QueuePage(answer["items"]?.array ?? [], paging: paging)
     }
 
     /// The lines of a table of `queues`, each followed by a sparkline of the queue's length. The sparklines cover as
     /// many whole minutes as fit in `width`, and are left out if the node keeps no history.
     static func addingTrends(of queues: [QueueSummary], to table: TextTable, width: Int) -> [String] {
         let lines = table.text.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
-        let courses = queues.map { Sparkline($0.messages_details, step: step) }
+        let sparklines = queues.map { Sparkline($0.messages_details, step: step) }
         let start = (lines.map(\.count).max() ?? 0) + 2
         let minute = 60 / step
         let columns = min(Sparkline.age / step, (width - start) / minute * minute)
         let heading = "last \(columns / minute) min"
-        guard columns >= heading.count, courses.contains(where: { $0 != nil }) else { return lines }
-        let cells: [String] = [heading] + courses.map { $0?.text(width: columns) ?? "" }
+        guard columns >= heading.count, sparklines.contains(where: { $0 != nil }) else { return lines }
+        let cells: [String] = [heading] + sparklines.map { $0?.text(width: columns) ?? "" }
         return zip(lines, cells).map { (line: String, cell: String) -> String in
             cell.allSatisfy { $0 == " " } ? line : line + String(repeating: " ", count: start - line.count) + cell
         }

@@ -77,7 +77,7 @@ package struct QueueReplay: Sendable {
                 return try await client.post(path, request)
             } catch {
                 switch error {
-                case .refused(503, _): await client.passOver()
+                case .refused(503, _): await client.preferNextNode()
                 case .unreachable: break
                 default: throw error
                 }

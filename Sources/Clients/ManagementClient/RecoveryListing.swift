@@ -37,9 +37,9 @@ package struct RecoveryListing: Sendable {
             + "\(number("scrub", "rewritten_records")) other records rewritten"
         let isClean = json["store"]?["clean_stop"]?.bool == true
         let isFirst = json["incarnation"]?.integer == 1
-        let past = isFirst ? "with a new data directory" : isClean ? "after a clean shutdown" : "after a crash"
+        let startKind = isFirst ? "with a new data directory" : isClean ? "after a clean shutdown" : "after a crash"
         return """
-            \(number("node")), start \(number("incarnation")), \(past)
+            \(number("node")), start \(number("incarnation")), \(startKind)
             store   opened in \(number("open_milliseconds")) ms: \(store)
             scrub   \(scrub)
             damage  \(damage)

@@ -13,9 +13,9 @@ package struct TopSample: Sendable {
 
     /// - Parameter paging: nil for all queues, without their metrics history.
     package init(
-        _ client: ManagementClient, _ wish: QueuePage.Paging?, clock: ContinuousClock.Instant
+        _ client: ManagementClient, _ paging: QueuePage.Paging?, clock: ContinuousClock.Instant
     ) async throws(ManagementFailure) {
-        report = try await ClusterReport(client, showing: wish.map { .page($0) } ?? .allQueues)
+        report = try await ClusterReport(client, showing: paging.map { .page($0) } ?? .allQueues)
         time = clock.duration(to: .now) / .seconds(1)
     }
 }

@@ -108,8 +108,8 @@ package struct TopView: Sendable {
     /// The key help, with the current page number.
     package func keys(height: Int) -> String {
         let last = pages(height: height)
-        let turning = last > 1 ? "   n p page \(pageRequest(height: height).number) of \(last)   g G first, last" : ""
-        return "q quit   s sort (by \(order.rawValue))" + turning
+        let pageHelp = last > 1 ? "   n p page \(pageRequest(height: height).number) of \(last)   g G first, last" : ""
+        return "q quit   s sort (by \(order.rawValue))" + pageHelp
     }
 
     // MARK: Nodes

@@ -141,9 +141,9 @@ extension JSONText {
 
     private mutating func readEscape() throws(JSONProblem) -> Unicode.Scalar {
         let start = position - 1
-        let sign = next
+        let escaped = next
         position += 1
-        switch sign {
+        switch escaped {
         case UInt8(ascii: "\""): return "\""
         case UInt8(ascii: "\\"): return "\\"
         case UInt8(ascii: "/"): return "/"

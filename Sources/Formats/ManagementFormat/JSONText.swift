@@ -78,8 +78,8 @@ package struct JSONText {
     var next: UInt8? { position < bytes.count ? bytes[position] : nil }
 
     /// Consumes the byte if it comes next, and returns whether it did.
-    mutating func skip(_ sign: UInt8) -> Bool {
-        guard next == sign else { return false }
+    mutating func skip(_ expected: UInt8) -> Bool {
+        guard next == expected else { return false }
         position += 1
         return true
     }
@@ -142,15 +142,15 @@ package struct JSONText {
     func problem(_ reason: String, at position: Int? = nil) -> JSONProblem {
         var line = 1
         var column = 1
-        var isBehindReturn = false
+        var followsReturn = false
         for byte in bytes[..<(position ?? self.position)] {
             if byte == UInt8(ascii: "\n") || byte == UInt8(ascii: "\r") {
-                if !(isBehindReturn && byte == UInt8(ascii: "\n")) { line += 1 }
+                if !(followsReturn && byte == UInt8(ascii: "\n")) { line += 1 }
                 column = 1
             } else if byte & 0xC0 != 0x80 {
                 column += 1
             }
-            isBehindReturn = byte == UInt8(ascii: "\r")
+            followsReturn = byte == UInt8(ascii: "\r")
         }
         // A byte order mark does not count as a column.
         if line == 1, bytes.starts(with: "\u{FEFF}".utf8), column > 1 { column -= 1 }

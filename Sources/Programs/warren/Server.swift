@@ -312,7 +312,7 @@ final class RunningNode {
 
 extension ConfiguredNode {
     /// The address at which other machines reach a listener. A wildcard host is replaced by the node's peer host.
-    fileprivate func found(_ listener: ListenAddress?) -> String {
+    fileprivate func advertised(_ listener: ListenAddress?) -> String {
         guard var listener else { return "" }
         if ["0.0.0.0", "::"].contains(listener.host) { listener.host = address.host }
         return "\(listener)"
@@ -324,8 +324,8 @@ extension ServerConfiguration {
     func record(of own: ConfiguredNode, store: StoreID) -> NodeRecord {
         NodeRecord(
             id: own.id, name: "\(own.name)@\(own.address.host)", store: store, peerAddress: "\(own.address)",
-            clientAddress: own.found(clientListeners.first(where: \.isRequired)?.address),
-            managementAddress: own.found(advertisedManagement))
+            clientAddress: own.advertised(clientListeners.first(where: \.isRequired)?.address),
+            managementAddress: own.advertised(advertisedManagement))
     }
 
     func managementLogins() throws(ConfigurationError) -> ManagementLogins {

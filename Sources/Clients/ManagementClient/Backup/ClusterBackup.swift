@@ -105,7 +105,7 @@ package struct ClusterBackup: Sendable {
         }
         // A release without MQTT does not have the route.
         let defined = Set(hosts)
-        let stores = try await client.retrying { try await client.getIfThere(["warren", "mqtt"])?.array ?? [] }
+        let stores = try await client.retrying { try await client.getIfPresent(["warren", "mqtt"])?.array ?? [] }
         for vhost in stores.compactMap({ $0["vhost"]?.string }) where defined.contains(vhost) {
             let total = try await write(mqttStoreOf: vhost, to: &file, after: summary.mqtt ?? MQTTContents())
             summary.mqtt = total ?? summary.mqtt
@@ -157,11 +157,11 @@ package struct ClusterBackup: Sendable {
                 try file.truncate(to: start)
                 if case .unauthorized = failure { throw failure }
                 nodes.forget()
-                await client.passOver()
+                await client.preferNextNode()
                 guard ContinuousClock.now < deadline, images < ClusterBackup.imageLimit else { throw failure }
             }
             // Jitter keeps two concurrent backups from repeatedly evicting each other's images.
-            try await Task.sleep(for: ManagementClient.pause * Int.random(in: 1...1 + images * 5))
+            try await Task.sleep(for: ManagementClient.retryDelay * Int.random(in: 1...1 + images * 5))
         }
     }
 
@@ -224,19 +224,19 @@ package struct ClusterBackup: Sendable {
         let name = attempt ?? RestoreAttempt(of: content.checksum).number
         if attempt == nil { onBegin(name) }
         do {
-            return try await putAll(from: path, name, content)
+            return try await restoreAll(from: path, name, content)
         } catch {
             throw BackupFailure(
                 description: "\(error). To resume, run: warren restore \(path) --continue \(name)")
         }
     }
 
-    private func putAll(from path: String, _ attempt: UInt64, _ content: Content) async throws -> BackupSummary {
+    private func restoreAll(from path: String, _ attempt: UInt64, _ content: Content) async throws -> BackupSummary {
         var file = try BackupFile(reading: path)
         var summary = BackupSummary()
         var queue = QualifiedQueue(vhost: "", name: "")
         var next: UInt64 = 0
-        var own: JSON?
+        var restoringUser: JSON?
         var parameters: [JSON] = []
         while let section = try file.next() {
             switch section {
@@ -245,7 +245,7 @@ package struct ClusterBackup: Sendable {
                     throw BackupFailure(path, "contains no definitions")
                 }
                 let users = definitions["users"]?.array ?? []
-                own = users.first { $0["name"]?.string == client.user }
+                restoringUser = users.first { $0["name"]?.string == client.user }
                 definitions["users"] = .array(users.filter { $0["name"]?.string != client.user })
                 parameters = definitions["parameters"]?.array ?? []
                 definitions["parameters"] = .array(parameters.map(\.pausedIfLink))
@@ -292,7 +292,9 @@ package struct ClusterBackup: Sendable {
             }
         }
         // Import the restoring user last, because that may change the password in use.
-        if let own { _ = try await client.take(Array("\(["users": [own]] as JSON)".utf8), into: nil) }
+        if let restoringUser {
+            _ = try await client.take(Array("\(["users": [restoringUser]] as JSON)".utf8), into: nil)
+        }
         return summary
     }
 
@@ -343,28 +345,28 @@ package struct ClusterBackup: Sendable {
     }
 
     private func checkQueues(_ queues: [QualifiedQueue: JSON]) async throws {
-        var filled: [QualifiedQueue] = []
-        var filledStreams: [QualifiedQueue] = []
-        var others: [QualifiedQueue] = []
+        var nonEmpty: [QualifiedQueue] = []
+        var nonEmptyStreams: [QualifiedQueue] = []
+        var mismatched: [QualifiedQueue] = []
         var nodes = NodeClients(client)
         for listed in try await client.list(["queues"]) {
             guard let queue = QualifiedQueue(listed), let arguments = queues[queue] else { continue }
-            if listed["arguments"] != arguments && !queue.isDelayQueue { others.append(queue) }
+            if listed["arguments"] != arguments && !queue.isDelayQueue { mismatched.append(queue) }
             // A node without a replica of the queue does not know its messages.
             guard let state = try await client.retrying({ try await nodes.leader(of: queue)?.get(queue.path) }) else {
                 continue
             }
             let held = QueueSummary(json: state)
             if listed.isStreamType {
-                if held.messages != 0 { filledStreams.append(queue) }
+                if held.messages != 0 { nonEmptyStreams.append(queue) }
             } else if held.messages != 0 || held.messages_delayed != 0 || held.messages_dlx != 0 {
-                filled.append(queue)
+                nonEmpty.append(queue)
             }
         }
-        guard others.isEmpty && filled.isEmpty && filledStreams.isEmpty else {
+        guard mismatched.isEmpty && nonEmpty.isEmpty && nonEmptyStreams.isEmpty else {
             let problems = [
-                (filled, "messages: purge them"), (filledStreams, "messages: delete them"),
-                (others, "other arguments: delete them"),
+                (nonEmpty, "messages: purge them"), (nonEmptyStreams, "messages: delete them"),
+                (mismatched, "other arguments: delete them"),
             ]
             throw BackupFailure(
                 description: problems.filter { !$0.0.isEmpty }.map { queues, problem in

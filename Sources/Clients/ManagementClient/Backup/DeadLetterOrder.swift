@@ -69,7 +69,7 @@ package struct DeadLetterOrder {
         }
         // A depth-first post-order traversal. It runs backwards, so that queues without dead-letter targets keep their
         // order.
-        var left: [TopologyResource] = []
+        var postOrder: [TopologyResource] = []
         var seen: Set<TopologyResource> = []
         for queue in wanted.reversed() {
             var path = [(place: queue.resource, next: 0)]
@@ -77,7 +77,7 @@ package struct DeadLetterOrder {
             while let (id, next) = path.last {
                 let targets = routes[id] ?? []
                 guard next < targets.count else {
-                    left.append(id)
+                    postOrder.append(id)
                     path.removeLast()
                     continue
                 }
@@ -86,7 +86,7 @@ package struct DeadLetterOrder {
             }
         }
         let known = Dictionary(wanted.map { ($0.resource, $0) }) { first, _ in first }
-        return left.reversed().compactMap { known[$0] }
+        return postOrder.reversed().compactMap { known[$0] }
     }
 
     private static func target(of queue: JSON, at id: QualifiedQueue) -> TopologyResource? {

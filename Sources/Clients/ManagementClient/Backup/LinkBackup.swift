@@ -12,7 +12,7 @@ struct LinkBackup {
     func read() async throws -> [JSON]? { try await current()?["links"]?.array }
 
     private func current() async throws -> JSON? {
-        try await client.retrying { try await client.getIfThere(LinkBackup.path) }
+        try await client.retrying { try await client.getIfPresent(LinkBackup.path) }
     }
 
     /// Invalidates the positions in streams that were deleted since `read`, because the same offsets may name other

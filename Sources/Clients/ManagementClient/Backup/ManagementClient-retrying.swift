@@ -1,7 +1,7 @@
 extension ManagementClient {
     /// How long a backup or restore retries a queue that makes no progress.
     static let retryTimeout = Duration.seconds(60)
-    static let pause = Duration.milliseconds(200)
+    static let retryDelay = Duration.milliseconds(200)
 
     /// Retries a request on the next node while it fails with a transient error.
     nonisolated func retrying<Answer>(_ ask: () async throws -> Answer) async throws -> Answer {
@@ -11,9 +11,9 @@ extension ManagementClient {
                 return try await ask()
             } catch let failure as ManagementFailure {
                 guard case .refused(status: 503, _) = failure, ContinuousClock.now < deadline else { throw failure }
-                await passOver()
+                await preferNextNode()
             }
-            try await Task.sleep(for: ManagementClient.pause)
+            try await Task.sleep(for: ManagementClient.retryDelay)
         }
     }
 }

@@ -41,11 +41,11 @@ package struct MessageChange: Sendable {
         }
         let answer = try await messages.change(action, request)
         guard let count = answer["messages"]?.integer else { throw .malformed("no count of messages") }
-        let passedOver = answer["skipped"]?.integer ?? 0
+        let skippedNow = answer["skipped"]?.integer ?? 0
         // A skipped message counts towards the query's limit, but an ID that matches no message does not.
-        query.advance(past: answer, found: request["ids"] == nil ? count &+ passedOver : count)
+        query.advance(past: answer, found: request["ids"] == nil ? count &+ skippedNow : count)
         changed &+= count
-        skipped &+= passedOver
+        skipped &+= skippedNow
         skippedIDs += (answer["skipped_ids"]?.array ?? []).prefix(Self.listLimit - skippedIDs.count)
         for note in answer["notes"]?.array ?? [] where notes.count < Self.listLimit && !notes.contains(note) {
             notes.append(note)

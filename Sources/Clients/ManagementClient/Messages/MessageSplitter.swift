@@ -105,14 +105,14 @@ package struct MessageSplitter {
             return false
         }
         guard byte > 0x20 else { return false }
-        let sign = Unicode.Scalar(byte)
-        if sign == "{" {
+        let scalar = Unicode.Scalar(byte)
+        if scalar == "{" {
             guard expectsValue else { throw unclosed }
             depth += 1
         }
-        if sign == "}" { depth -= 1 }
-        isInString = sign == "\""
-        expectsValue = sign == ":" || sign == "[" || sign == ","
+        if scalar == "}" { depth -= 1 }
+        isInString = scalar == "\""
+        expectsValue = scalar == ":" || scalar == "[" || scalar == ","
         return depth == 0
     }
 

@@ -32,9 +32,9 @@ package struct MessageText {
         let deaths = headers["x-death"]?.array ?? []
         let hasDeaths = !deaths.isEmpty && deaths.allSatisfy { $0["queue"] != nil }
         if hasDeaths { headers["x-death"] = nil }
-        let facts = Self.members(message).keys.filter { !["id", "properties", "payload"].contains($0) }
+        let fields = Self.members(message).keys.filter { !["id", "properties", "payload"].contains($0) }
         let sections: [(title: String, text: String)] = [
-            ("Message \(text("id", of: message))", Self.pairs(facts.map { [$0, text($0, of: message)] })),
+            ("Message \(text("id", of: message))", Self.pairs(fields.map { [$0, text($0, of: message)] })),
             ("Properties", Self.pairs(properties.filter { $0.key != "headers" }.map { [$0.key, $0.value.text] })),
             ("Headers", Self.pairs(headers.map { [$0.key, $0.value.text] })),
             ("x-death", hasDeaths ? deathTable(deaths) : ""),

@@ -33,7 +33,7 @@ package struct QueueMessages: Sendable {
     }
 
     /// Whether the node supports `order=place`, which lists a replacement at the position of the message it replaced.
-    package func knowsPlaces() async -> Bool {
+    package func supportsPlaceOrder() async -> Bool {
         do {
             _ = try await client.repeatable(.GET, queue + ["messages"], query: "order=place&end=0")
         } catch {
@@ -86,8 +86,8 @@ package struct QueueMessages: Sendable {
                 guard ContinuousClock.now < deadline, !Task.isCancelled else { throw error }
                 if !isReported { onRetry(error) }
                 isReported = true
-                await client.passOver()
-                guard (try? await Task.sleep(for: ManagementClient.pause)) != nil else { throw error }
+                await client.preferNextNode()
+                guard (try? await Task.sleep(for: ManagementClient.retryDelay)) != nil else { throw error }
             }
         }
     }

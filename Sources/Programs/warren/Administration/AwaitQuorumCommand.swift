@@ -39,7 +39,7 @@ struct AwaitQuorumCommand: ReadingCommand {
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
         if beforeStop {
             do throws(ManagementFailure) {
-                return try await waitWhileItHelps(client)
+                return try await waitBeforeStop(client)
             } catch .refused(status: 404, _), .unauthorized {
                 complain("the node's release does not support --before-stop; waiting for all queues")
             }
@@ -54,7 +54,7 @@ struct AwaitQuorumCommand: ReadingCommand {
         return isSafe
     }
 
-    private func waitWhileItHelps(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+    private func waitBeforeStop(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
         var lastCatchingUp = ContinuousClock.now
         var lastWorthWaiting = lastCatchingUp
         var announced: Set<[StopObstacle]> = []

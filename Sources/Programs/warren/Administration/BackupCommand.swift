@@ -18,7 +18,7 @@ struct BackupCommand: ReadingCommand {
     @OptionGroup var connection: NodeOptions
 
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-        try await summing { try await ClusterBackup(client).write(to: file) }
+        try await printingSummary { try await ClusterBackup(client).write(to: file) }
     }
 }
 
@@ -44,7 +44,7 @@ struct RestoreCommand: NodeCommand {
     @OptionGroup var connection: NodeOptions
 
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-        try await summing {
+        try await printingSummary {
             try await ClusterBackup(client).restore(from: file, attempt: attempt) { attempt in
                 complain("if this restore is interrupted, resume it with: warren restore \(file) --continue \(attempt)")
             }
@@ -54,7 +54,7 @@ struct RestoreCommand: NodeCommand {
 
 extension NodeCommand {
     /// Runs a backup or restore, and prints its summary or its error. Returns whether it was complete.
-    fileprivate func summing(_ work: () async throws -> BackupSummary) async throws(ManagementFailure) -> Bool {
+    fileprivate func printingSummary(_ work: () async throws -> BackupSummary) async throws(ManagementFailure) -> Bool {
         do {
             let summary = try await work()
             print("\(plural(summary.queues, "queue")), \(plural(summary.messages, "message"))")

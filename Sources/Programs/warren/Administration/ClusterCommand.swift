@@ -15,7 +15,7 @@ struct ClusterCommand: AsyncParsableCommand {
         @OptionGroup var connection: NodeOptions
         @OptionGroup var format: FormatOption
 
-        var explainsItsView: Bool { true }
+        var warnsOfMinorityView: Bool { true }
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let report = try await ClusterReport(client, showing: .noQueues)

@@ -22,7 +22,7 @@ struct ForgetCommand: NodeCommand {
     private struct Attempts {
         var reason = ""
         var moved: Int64 = 0
-        var short: Int64 = 0
+        var underReplicated: Int64 = 0
     }
 
     func run(_ asked: ManagementClient) async throws(ManagementFailure) -> Bool {
@@ -32,7 +32,7 @@ struct ForgetCommand: NodeCommand {
             return false
         }
         let rest = nodes.filter { $0.id != node.id || $0.name != node.name }
-        let client = try await staying(asked, without: node, among: rest)
+        let client = try await clientOfRemainingNode(asked, without: node, among: rest)
         var attempts = Attempts()
         var progress = MoveWait.Progress()
         let isDone = try await Polling.wait(seconds: wait.noWait ? 0 : wait.timeout) {
@@ -57,12 +57,14 @@ struct ForgetCommand: NodeCommand {
         if attempts.moved > 0 { print("Reassigned the replicas or the leader of \(plural(attempts.moved, "queue")).") }
         print("Removed \(shown) from the cluster. Delete its data directory before you add it again.")
         print(ClusterCommand.membership(rest))
-        if attempts.short > 0 { try await reportMissingReplicas(attempts.short, client, among: rest) }
+        if attempts.underReplicated > 0 {
+            try await reportMissingReplicas(attempts.underReplicated, client, among: rest)
+        }
         return true
     }
 
     /// Returns a client of a remaining node, if one answers, because the removed node may exit before it responds.
-    private func staying(
+    private func clientOfRemainingNode(
         _ client: ManagementClient, without node: NodeStatus, among rest: [NodeStatus]
     ) async throws(ManagementFailure) -> ManagementClient {
         guard try await client.overview().node == node.name else { return client }
@@ -94,7 +96,7 @@ struct ForgetCommand: NodeCommand {
         let plan = try await client.post(
             ["rebalance", "queues"], ["without": [.string(name)], "departing": .bool(true)], query: removal.query)
         attempts.moved += plan["queues"]?.integer ?? 0
-        attempts.short = plan["short"]?.integer ?? 0
+        attempts.underReplicated = plan["short"]?.integer ?? 0
         return false
     }
 

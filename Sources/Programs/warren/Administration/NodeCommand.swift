@@ -163,11 +163,11 @@ protocol NodeCommand: AsyncParsableCommand {
     /// Whether the command concerns the addressed node itself, so that no other node may answer in its place.
     var concernsOneNode: Bool { get }
     /// Whether the command's output has its own warning for a node outside the majority.
-    var explainsItsView: Bool { get }
+    var warnsOfMinorityView: Bool { get }
     /// The default of `--request-timeout`.
     var silenceLimit: Duration { get }
     /// Whether to report on standard error that a node has not answered yet.
-    var saysThatItWaits: Bool { get }
+    var reportsWaiting: Bool { get }
 
     /// - Returns: whether the command succeeded.
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool
@@ -184,9 +184,9 @@ extension NodeCommand {
     /// The default is the strictest purpose, so that a new command cannot change the wrong broker.
     var purpose: CommandPurpose { .change }
     var concernsOneNode: Bool { false }
-    var explainsItsView: Bool { false }
+    var warnsOfMinorityView: Bool { false }
     var silenceLimit: Duration { ManagementClient.silenceLimit }
-    var saysThatItWaits: Bool { isatty(STDERR_FILENO) == 1 }
+    var reportsWaiting: Bool { isatty(STDERR_FILENO) == 1 }
 
     private func defaultNodes(onlyFirst: Bool) async throws -> [NodeAddress] {
         do {
@@ -212,7 +212,7 @@ extension NodeCommand {
             nodes: nodes, user: connection.user ?? connection.environment.user ?? "guest",
             password: connection.effectivePassword ?? stored ?? "guest", token: connection.effectiveToken,
             trust: connection.trust, silenceLimit: connection.requestTimeout.map { .seconds($0) } ?? silenceLimit,
-            onSilence: saysThatItWaits ? reportSilence : nil)
+            onSilence: reportsWaiting ? reportSilence : nil)
     }
 
     func run() async throws {
@@ -222,17 +222,17 @@ extension NodeCommand {
             complain("the login in the environment is not used, because --node is not among WARREN_NODE")
         }
         let caveat = concernsOneNode ? nil : await client.preferMajority()?.wrapped(to: 100)
-        if let caveat, !explainsItsView { StandardError.write(caveat) }
-        let isFine: Bool
+        if let caveat, !warnsOfMinorityView { StandardError.write(caveat) }
+        let hasSucceeded: Bool
         do {
-            isFine = try await run(client)
+            hasSucceeded = try await run(client)
         } catch {
-            if let caveat, explainsItsView { StandardError.write(caveat) }
+            if let caveat, warnsOfMinorityView { StandardError.write(caveat) }
             complain(error.description)
             for hint in connection.loginHints(after: error) { complain(hint) }
             if case .unreachable = error { throw ExitCode(EX_UNAVAILABLE) }
             throw ExitCode.failure
         }
-        if !isFine { throw ExitCode.failure }
+        if !hasSucceeded { throw ExitCode.failure }
     }
 }

@@ -114,16 +114,18 @@ extension QueueCommand {
         /// Runs the replay until its range is done, a request fails, or the task is cancelled.
         private func finish(_ replay: QueueReplay) async -> (QueueReplay, ManagementFailure?) {
             var replay = replay
-            var lastObstacle: String?
+            var lastBlockingReason: String?
             while replay.left > 0 && !Task.isCancelled {
                 do {
-                    let obstacle = try await replay.step()
-                    if let obstacle, obstacle != lastObstacle { StandardError.write("Waiting: \(obstacle).") }
-                    lastObstacle = obstacle
+                    let blockingReason = try await replay.step()
+                    if let blockingReason, blockingReason != lastBlockingReason {
+                        StandardError.write("Waiting: \(blockingReason).")
+                    }
+                    lastBlockingReason = blockingReason
                 } catch {
                     return (replay, Task.isCancelled ? nil : error)
                 }
-                if lastObstacle == nil && replay.left > 0 && saysThatItWaits {
+                if lastBlockingReason == nil && replay.left > 0 && reportsWaiting {
                     StandardError.write("\(Replay.count(replay.published)) replayed, \(replay.left) left")
                 }
             }

@@ -38,7 +38,7 @@ struct StatusCommand: ReadingCommand {
     func validate() throws { try QueuePage.Paging.validate(number: page, size: pageSize) }
 
     var concernsOneNode: Bool { recovery }
-    var explainsItsView: Bool { true }
+    var warnsOfMinorityView: Bool { true }
 
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
         if recovery {

@@ -37,8 +37,8 @@ struct TopCommand: ReadingCommand {
 
     /// The timeout is short, so that the screen's last line soon reports an unresponsive node.
     var silenceLimit: Duration { .seconds(10) }
-    var saysThatItWaits: Bool { false }
-    var explainsItsView: Bool { true }
+    var reportsWaiting: Bool { false }
+    var warnsOfMinorityView: Bool { true }
 
     func validate() throws {
         guard interval >= 0.1 && interval <= 3_600 else {
@@ -88,17 +88,17 @@ struct TopCommand: ReadingCommand {
         var keys = TopKeys()
         var asked: QueuePage.Paging?
         // The timer of the next update, or nil while a request is in flight.
-        var pause: Task<Void, Never>? = rest(sink)
+        var timer: Task<Void, Never>? = scheduleUpdate(sink)
         // The page size is recomputed, because the first sample shows how many lines the node table takes.
         sink.yield(.resized)
         for await event in events {
             switch event {
             case .sample(let sample):
                 view.update(sample)
-                pause = rest(sink)
+                timer = scheduleUpdate(sink)
             case .failure(let reason):
                 view.lastError = reason
-                pause = rest(sink)
+                timer = scheduleUpdate(sink)
             case .due: asked = nil
             case .key(let byte):
                 guard let command = keys.handle(byte) else { continue }
@@ -109,9 +109,9 @@ struct TopCommand: ReadingCommand {
             }
             let size = Terminal.size
             let request = view.pageRequest(height: size.height)
-            if pause != nil, request != asked {
-                pause?.cancel()
-                pause = nil
+            if timer != nil, request != asked {
+                timer?.cancel()
+                timer = nil
                 asked = request
                 Task { _ = sink.yield(await TopCommand.fetchSample(client, request, since: start)) }
             }
@@ -119,7 +119,7 @@ struct TopCommand: ReadingCommand {
         }
     }
 
-    private func rest(_ sink: AsyncStream<Event>.Continuation) -> Task<Void, Never> {
+    private func scheduleUpdate(_ sink: AsyncStream<Event>.Continuation) -> Task<Void, Never> {
         let time = Duration.seconds(interval)
         return Task {
             try? await Task.sleep(for: time)

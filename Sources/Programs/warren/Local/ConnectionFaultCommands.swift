@@ -31,7 +31,7 @@ struct ConnectionChoice: ParsableArguments {
     }
 
     /// - Returns: a description of the affected connections.
-    func strike(_ kind: ConnectionFault, in cluster: Cluster) async throws -> String {
+    func inject(_ kind: ConnectionFault, in cluster: Cluster) async throws -> String {
         let target = try await target(in: cluster)
         if ClientRelayControl(cluster).isOn { cluster.announce(.fault, "\(kind.rawValue) \(target?.label ?? "all")") }
         return try begin(kind, on: target, in: cluster).connections
@@ -73,7 +73,7 @@ struct ResetCommand: LocalSubcommand {
     @OptionGroup var choice: ConnectionChoice
 
     func run(on cluster: Cluster) async throws {
-        Output.say("Reset \(try await choice.strike(.reset, in: cluster)).")
+        Output.say("Reset \(try await choice.inject(.reset, in: cluster)).")
     }
 }
 
@@ -91,7 +91,7 @@ struct LoseConfirmsCommand: LocalSubcommand {
     @OptionGroup var choice: ConnectionChoice
 
     func run(on cluster: Cluster) async throws {
-        let connections = try await choice.strike(.loseConfirms, in: cluster)
+        let connections = try await choice.inject(.loseConfirms, in: cluster)
         Output.say("The next confirms or deliveries will be lost, followed by a reset, for \(connections).")
     }
 }
@@ -109,7 +109,7 @@ struct LoseAcksCommand: LocalSubcommand {
     @OptionGroup var choice: ConnectionChoice
 
     func run(on cluster: Cluster) async throws {
-        let connections = try await choice.strike(.loseAcks, in: cluster)
+        let connections = try await choice.inject(.loseAcks, in: cluster)
         Output.say("The next acknowledgements or publishes will be lost, followed by a reset, for \(connections).")
     }
 }

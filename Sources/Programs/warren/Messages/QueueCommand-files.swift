@@ -50,7 +50,7 @@ extension QueueCommand {
             var query = selection.query()
             if dryRun.isOn { query.members["truncate"] = .integer(0) } else { query.members["raw"] = true }
             // With a count, the export has to select the same messages as the other commands.
-            if query.count == nil, await messages.knowsPlaces() { query.members["order"] = "place" }
+            if query.count == nil, await messages.supportsPlaceOrder() { query.members["order"] = "place" }
             var progress = ProgressLines()
             var count: Int64 = 0
             while !query.isFinished {

@@ -8,7 +8,7 @@ struct HeapTrimmer {
     /// The uptime at which code pages are released. Half of the code that runs at startup never runs again.
     private static let startSeconds = 10
     /// The minimum interval between trims that are not caused by heap growth.
-    private static let leastPauseSeconds = 5.0
+    private static let minimumPauseSeconds = 5.0
     /// A trim that frees nothing is followed by a pause of this multiple of its duration. A trim locks the heap while
     /// it visits all free blocks, even those already returned: 11 ms for the blocks left by 5,000 connections.
     private static let pausePerFruitlessSecond = 5_000.0
@@ -18,9 +18,9 @@ struct HeapTrimmer {
     private var seconds = 0
     private var isStarting = true
     private var wasQuiet = false
-    private var busy = processorSeconds()
+    private var cpuSeconds = processorSeconds()
     /// The next time at which an idle node trims without heap growth, because freed memory otherwise stays resident.
-    private var nextTrimming = ContinuousClock.now
+    private var nextIdleTrim = ContinuousClock.now
 
     /// - Parameters:
     ///   - limit: the resident bytes at which publishers are blocked.
@@ -35,8 +35,8 @@ struct HeapTrimmer {
     ///   - resident: the resident set size in bytes.
     ///   - measure: returns the resident set size after a trim.
     mutating func trimIfDue(resident: UInt64, measure: () -> UInt64) {
-        let load = processorSeconds() - busy
-        busy += load
+        let load = processorSeconds() - cpuSeconds
+        cpuSeconds += load
         let isQuiet = load < 0.1
         if isStarting && seconds >= HeapTrimmer.startSeconds && isQuiet {
             isStarting = false
@@ -46,7 +46,7 @@ struct HeapTrimmer {
         // The setting is reset in every idle second, because the reader of stream files also turns it on.
         if isQuiet || wasQuiet { warren_keep_free_memory(isQuiet ? 0 : 1) }
         wasQuiet = isQuiet
-        guard trimming.isDue(resident: resident, load: load) || (isQuiet && nextTrimming <= .now) else { return }
+        guard trimming.isDue(resident: resident, load: load) || (isQuiet && nextIdleTrim <= .now) else { return }
 
         let began = processorSeconds()
         warren_trim_heap()
@@ -55,7 +55,7 @@ struct HeapTrimmer {
         let left = measure()
         trimming.trimmed(resident: left)
         let pause = left + (1 << 20) <= resident ? 0 : took * HeapTrimmer.pausePerFruitlessSecond
-        nextTrimming = .now + .seconds(max(HeapTrimmer.leastPauseSeconds, pause))
+        nextIdleTrim = .now + .seconds(max(HeapTrimmer.minimumPauseSeconds, pause))
     }
 }
 

@@ -13,7 +13,7 @@ final class LogThread: TextOutputStream, @unchecked Sendable {
     // `condition` guards the next three properties.
     private var backlog = LineBacklog(limit: LogThread.limit)
     private var isWriting = false
-    private var taken = 0
+    private var writtenChunks = 0
 
     private let output: DescriptorStream
     private let reportOmitted: @Sendable (Int) -> Void
@@ -51,7 +51,7 @@ final class LogThread: TextOutputStream, @unchecked Sendable {
         for start in stride(from: 0, to: text.count, by: LogThread.partSize) {
             output.write(UnsafeRawBufferPointer(rebasing: text[start..<min(start + LogThread.partSize, text.count)]))
             condition.lock()
-            taken += 1
+            writtenChunks += 1
             condition.unlock()
         }
     }
@@ -83,12 +83,12 @@ final class LogThread: TextOutputStream, @unchecked Sendable {
     private func finish(until end: Date) {
         condition.lock()
         defer { condition.unlock() }
-        var seen = taken
+        var seen = writtenChunks
         var deadline = Date(timeIntervalSinceNow: LogThread.stallTimeout)
         while isWriting || !backlog.isEmpty {
             if condition.wait(until: min(deadline, end)) { continue }
-            guard taken > seen, Date() < end else { return }
-            seen = taken
+            guard writtenChunks > seen, Date() < end else { return }
+            seen = writtenChunks
             deadline = Date(timeIntervalSinceNow: LogThread.stallTimeout)
         }
     }

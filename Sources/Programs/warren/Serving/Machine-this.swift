@@ -55,7 +55,7 @@ extension ListenAddress {
                 bind(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in6>.size)) == 0
             }
         }
-        let isAsked = getsockopt(descriptor, Int32(IPPROTO_IPV6), IPV6_V6ONLY, &value, &size) == 0
-        return isFree && isAsked && value == 0 ? self : ListenAddress(host: "0.0.0.0", port: port)
+        let isOptionRead = getsockopt(descriptor, Int32(IPPROTO_IPV6), IPV6_V6ONLY, &value, &size) == 0
+        return isFree && isOptionRead && value == 0 ? self : ListenAddress(host: "0.0.0.0", port: port)
     }
 }

@@ -7,7 +7,7 @@ import Replication
 import Topology
 
 /// Lets the surviving nodes form a majority again. The operator runs it on each of their data directories.
-struct RecoverCommand: StoreUsing {
+struct RecoverCommand: DataDirectoryCommand {
     static let configuration = CommandConfiguration(
         commandName: "recover",
         abstract: "Recovers a cluster after most disks were lost or restored, or after a data directory was moved.",
@@ -74,7 +74,7 @@ struct RecoverCommand: StoreUsing {
         guard report.needsRecovery else { return }
         guard writes else { return print("Nothing was written; add --unsafe to apply the recovery") }
         guard isAgreed || isConfirmed() else { return try refuse("nothing was written") }
-        defer { giveToOwner() }
+        defer { restoreOwnership() }
         try attempt { () throws(LogStoreFailure) in try write(report.order) }
         print(
             "\(plural(report.recoverable, "Raft group")) will continue without the lost nodes. Run this command on "
@@ -88,7 +88,7 @@ struct RecoverCommand: StoreUsing {
         OlderCopyReport(contents, topology: metadata, in: directory).lines.forEach { print($0) }
         guard writes else { return }
         guard isAgreed || isConfirmed() else { return try refuse("nothing was written") }
-        defer { giveToOwner() }
+        defer { restoreOwnership() }
         try attempt { () throws(LogStoreFailure) in try write(.olderCopy) }
         print("The node will use this restored data directory at its next start")
     }
@@ -99,13 +99,13 @@ struct RecoverCommand: StoreUsing {
             "The node will vote with this directory. If it is a backup and not the latest state, messages can be lost.")
         guard writes else { return print("Nothing was written; add --unsafe to accept the directory") }
         guard isAgreed || isConfirmed() else { return try refuse("nothing was written") }
-        defer { giveToOwner() }
+        defer { restoreOwnership() }
         _ = try attempt { () throws(LogStoreFailure) in try opened() }
         print("The node will use this data directory at its next start, without waiting for all other nodes")
     }
 
     /// Gives files that root has written to the data directory's owner, because the node runs as that user.
-    private func giveToOwner() {
+    private func restoreOwnership() {
         var owner = stat()
         guard geteuid() == 0, stat(directory, &owner) == 0 else { return }
         for name in (try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? [] {

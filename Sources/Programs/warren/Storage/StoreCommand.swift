@@ -9,7 +9,7 @@ struct StoreCommand: ParsableCommand {
         commandName: "store", abstract: "Inspects the data directory of a stopped node, without changing it.",
         subcommands: [Verify.self, Dump.self])
 
-    struct Verify: StoreReading {
+    struct Verify: InspectionCommand {
         static let configuration = CommandConfiguration(
             commandName: "verify",
             abstract: "Verifies all checksums in a data directory. Exits with 1 if it finds damage.",
@@ -38,7 +38,7 @@ struct StoreCommand: ParsableCommand {
         }
     }
 
-    struct Dump: StoreReading {
+    struct Dump: InspectionCommand {
         static let configuration = CommandConfiguration(
             commandName: "dump", abstract: "Prints the log segments, Raft groups and streams in a data directory.")
 
@@ -79,11 +79,11 @@ struct StoreCommand: ParsableCommand {
 }
 
 /// A command that works on the data directory of a stopped node.
-protocol StoreUsing: ParsableCommand {
+protocol DataDirectoryCommand: ParsableCommand {
     var directory: String { get }
 }
 
-extension StoreUsing {
+extension DataDirectoryCommand {
     /// Runs `body`. If the data directory cannot be used, prints the reason and fails with exit code 1.
     func attempt<Result>(_ body: () throws(LogStoreFailure) -> Result) throws -> Result {
         do throws(LogStoreFailure) {
@@ -120,14 +120,14 @@ extension StoreUsing {
 }
 
 /// A command that reads a data directory. It exits with 1 if its check fails or the directory cannot be read.
-protocol StoreReading: StoreUsing {
+protocol InspectionCommand: DataDirectoryCommand {
     /// - Returns: whether the command succeeded.
     func run(_ inspection: StoreInspection<ReadOnlyDisk>) throws(LogStoreFailure) -> Bool
 }
 
-extension StoreReading {
+extension InspectionCommand {
     func run() throws {
-        let isFine = try attempt { () throws(LogStoreFailure) in try run(try inspected()) }
-        if !isFine { throw ExitCode.failure }
+        let hasSucceeded = try attempt { () throws(LogStoreFailure) in try run(try inspected()) }
+        if !hasSucceeded { throw ExitCode.failure }
     }
 }
