@@ -181,7 +181,7 @@ final class Session: AdapterChannel {
     ///
     /// - Returns: whether an operation is still pending.
     func tick(now: Instant) -> Bool {
-        if let refusal = pausedSince.flatMap({ channel.stall(since: $0, now: now) }) { fail(refusal) }
+        if let refusal = pausedSince.flatMap({ channel.timeoutRefusal(since: $0, now: now) }) { fail(refusal) }
         var isPending = pausedSince != nil
         for link in links.values.filter(\.isPending).sorted(by: { $0.handle < $1.handle }) {
             link.tick(now: now)

@@ -33,7 +33,7 @@ extension ClientChannel {
         else {
             return logLostReply(reply)
         }
-        gatewayChannel.earlierTraffic[.classic].toAutoAckConsumers &+= 1
+        gatewayChannel.otherTraffic[.classic].toAutoAckConsumers &+= 1
         let deliveryTag = subscriptions.skipTag()
         replyTag.withUnsafeBytes { consumerTag in
             properties.withUnsafeBytes { properties in

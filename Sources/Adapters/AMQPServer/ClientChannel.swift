@@ -293,7 +293,7 @@ final class ClientChannel {
     ///
     /// - Returns: whether an operation is still pending.
     func tick(now: Instant) -> Bool {
-        if operation != 0, let refusal = gatewayChannel.stall(since: operationSince, now: now) {
+        if operation != 0, let refusal = gatewayChannel.timeoutRefusal(since: operationSince, now: now) {
             fail(AMQPError(refusal, method: operationMethod))
         }
         return isBusy

@@ -321,7 +321,7 @@ package final class STOMPConnection: ProtocolAdapter {
     }
 
     package func tick(now: Instant) -> Bool {
-        if let refusal = input.stall(now: now) { fail(STOMPFailure(refusal)) }
+        if let refusal = input.timeoutRefusal(now: now) { fail(STOMPFailure(refusal)) }
         return input.isPaused
     }
 

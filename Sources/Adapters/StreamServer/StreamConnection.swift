@@ -106,7 +106,7 @@ package final class StreamConnection: ProtocolAdapter {
         guard frame.key == .publish else { return frame.key == .storeOffset && publisher.congestion.hasStalledQueue }
         if publisher.mustSuspend || gatewayConnection.isInMinority { return true }
         // A Publish frame begins with the publisher's ID.
-        return frame.content.first.map { session.streams.meetsAlarm(publisher: $0) } ?? false
+        return frame.content.first.map { session.streams.hitsAlarm(publisher: $0) } ?? false
     }
 
     /// Defers a frame during an alarm, in a minority, or for a stalled stream. Credit frames may overtake it.
@@ -246,7 +246,7 @@ package final class StreamConnection: ProtocolAdapter {
     package func timedOut(_ timeout: ConnectionTimeout) { close(afterClient: false) }
 
     package func tick(now: Instant) -> Bool {
-        if let refusal = input.stall(now: now) { shutDown(refusal.text) }
+        if let refusal = input.timeoutRefusal(now: now) { shutDown(refusal.text) }
         return session?.tick(now: now) == true || input.isPaused
     }
 

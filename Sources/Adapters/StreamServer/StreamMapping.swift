@@ -4,7 +4,6 @@ import Primitives
 import StreamLog
 import StreamProtocol
 
-
 extension StreamCode {
     init(_ refusal: Refusal) {
         switch refusal {

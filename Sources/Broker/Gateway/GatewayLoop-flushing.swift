@@ -3,7 +3,7 @@ import QueueClient
 import Topology
 
 /// Work that waits for the end of the tick, or for a peer link to drain.
-struct Flushing {
+struct FlushState {
     fileprivate static let sliceLimit = 16 << 20
     /// Output of at least this size is flushed last, because writing it takes several times as long as a confirm.
     fileprivate static let bulkSize = 32 << 10
@@ -11,33 +11,33 @@ struct Flushing {
     fileprivate var dirtyConnections: [GatewayConnection] = []
     fileprivate var dirtyQueues: [QueueHandle] = []
     /// Queues whose commands wait until the peer link to the leader has drained, or the lease is renewed.
-    fileprivate var heldUp: [QueueHandle] = []
+    fileprivate var deferredQueues: [QueueHandle] = []
     /// Connections that sent direct replies to another node and are not read until a peer link has drained.
     var waitingForPeerLink: [GatewayConnection] = []
     let spools = SpoolRounds()
     /// The work that publishers may still cause before the next flush.
     var turn = TurnBudget()
     /// The bytes of large bodies that may still be copied to sockets before the next flush ends.
-    var sliceAllowance = Flushing.sliceLimit
+    var sliceAllowance = FlushState.sliceLimit
     /// When cached routes will be dropped, because answers of a login backend expire.
     var routeRefreshes: Set<Instant> = []
     fileprivate var hasAskedForFlush = false
     var spareRouteBuffer: RouteBuffer?
     fileprivate var spareMessages: [(NodeID, ClientMessage)] = []
 
-    fileprivate mutating func holdUp(_ handle: QueueHandle) {
-        guard !handle.isHeldUp else { return }
-        handle.isHeldUp = true
-        heldUp.append(handle)
+    fileprivate mutating func deferFlush(_ handle: QueueHandle) {
+        guard !handle.isFlushDeferred else { return }
+        handle.isFlushDeferred = true
+        deferredQueues.append(handle)
     }
 }
 
 extension GatewayLoop {
     func peerLinkDrained() {
         var held: [QueueHandle] = []
-        swap(&held, &flushing.heldUp)
+        swap(&held, &flushing.deferredQueues)
         for handle in held {
-            handle.isHeldUp = false
+            handle.isFlushDeferred = false
             handle.markDirty()
         }
         resumeReading()
@@ -58,13 +58,13 @@ extension GatewayLoop {
         var connections: [GatewayConnection] = []
         swap(&connections, &flushing.dirtyConnections)
         // Small output goes first, so that publishers can act on their confirms while the deliveries are written.
-        if connections.count > 1 { _ = connections.partition { $0.output.bytes.count >= Flushing.bulkSize } }
+        if connections.count > 1 { _ = connections.partition { $0.output.bytes.count >= FlushState.bulkSize } }
         for connection in connections {
             invariant(connection.isDirty, "a connection is listed once for a flush")
             connection.isDirty = false
             connection.flush()
         }
-        flushing.sliceAllowance = Flushing.sliceLimit
+        flushing.sliceAllowance = FlushState.sliceLimit
         bridge?.flush()
         var handles: [QueueHandle] = []
         swap(&handles, &flushing.dirtyQueues)
@@ -74,7 +74,7 @@ extension GatewayLoop {
         for handle in handles {
             invariant(handle.isDirty, "a queue is listed once for a flush")
             handle.isDirty = false
-            if hasLease || handle.isTransient { flush(handle, &messages) } else { flushing.holdUp(handle) }
+            if hasLease || handle.isTransient { flush(handle, &messages) } else { flushing.deferFlush(handle) }
             handle.noteUnanswered()
             // The queue client has dropped the commands that a new leader reports as applied, so publishers may resume.
             handle.unblockPublishers()
@@ -101,7 +101,7 @@ extension GatewayLoop {
         messages.removeAll(keepingCapacity: true)
         if !handle.pendingTraces.isEmpty { handle.reportTraces() }
         guard handle.client.needsFlush else { return }
-        if budget != nil { handle.markDirty() } else { flushing.holdUp(handle) }
+        if budget != nil { handle.markDirty() } else { flushing.deferFlush(handle) }
     }
 
     func enlist(_ connection: GatewayConnection) {

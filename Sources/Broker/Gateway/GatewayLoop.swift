@@ -30,7 +30,7 @@ package final class GatewayLoop {
     package var clientBudget: ClientBudget { alarms.clientBudget }
     var clientMemory: ClientMemory { connectionCount.memory }
     /// Whether this node's own memory alarm is raised.
-    package var isShortOfMemory: Bool { clientMemory.isShort }
+    package var isShortOfMemory: Bool { clientMemory.hasMemoryAlarm }
     var largeBodies: LargeBodies
 
     /// Shared by all event loops of the node.
@@ -47,7 +47,7 @@ package final class GatewayLoop {
     private(set) lazy var limiter = UsageLimiter(self)
     private(set) lazy var pausedPublishers = PausedPublishers(self)
     private(set) lazy var deadLetters = DeadLetterPublisher(self)
-    private(set) lazy var notices = NoticePublisher(self)
+    private(set) lazy var internalPublisher = InternalPublisher(self)
     private(set) lazy var streams = StreamRequests(self)
     package private(set) lazy var lease = LoopLease(self)
     package private(set) lazy var bridge: (any TopicBridge)? = configuration.topicBridge?.init(self)
@@ -60,7 +60,7 @@ package final class GatewayLoop {
     package private(set) lazy var messaging = GatewayMessaging(self)
     package var metadataWork = MetadataWork()
 
-    var flushing = Flushing()
+    var flushing = FlushState()
     package var listeners: [Listener] = []
     /// Whether the node is shutting down and refuses new clients.
     package var isShuttingDown = false
@@ -107,11 +107,11 @@ package final class GatewayLoop {
         case .deadLettersWait(let group): deadLetters.serve(group)
         case .moveOverdue(let move, let source): deadLetters.moves.finish(move, from: source, on: self)
         case .nodeUp(let peer):
-            messaging.silentSince[peer] = nil
+            messaging.unreachableSince[peer] = nil
             queues.nodeUp(peer)
             if isMainLoop && peer != node.nodeID { alarms.reportResources(to: peer) }
         case .nodeDown(let node):
-            if messaging.silentSince[node] == nil { messaging.silentSince[node] = now }
+            if messaging.unreachableSince[node] == nil { messaging.unreachableSince[node] = now }
             peerLinkReset(node)
         case .peerLinkReset(let node): peerLinkReset(node)
         case .peerLinkDrained: peerLinkDrained()
@@ -156,14 +156,14 @@ package final class GatewayLoop {
         resumeReading()
         queues.tick(now: now)
         deadLetters.tick(now: now)
-        notices.tick(now: now)
+        internalPublisher.tick(now: now)
         streams.tick(now: now)
         guard isHalfSecond else { return }
         tracing.follow(node.topology)
         for id in schedule.takeDue(now: now) {
             if let connection = connections[id] { reschedule(connection, at: connection.tick(now: now)) }
         }
-        alarms.relieveMemoryAlarm(now: now)
+        alarms.abortTransactionsForMemoryAlarm(now: now)
         queueAlarms.releaseConnections()
         deleter.retryCleanups()
     }

@@ -15,7 +15,7 @@ package final class GatewayMessaging {
     private var outboxes: [GatewayID: Outbox] = [:]
     package let requests: NodeRequests
     /// When each unreachable node was first reported down.
-    package internal(set) var silentSince: [NodeID: Instant] = [:]
+    package internal(set) var unreachableSince: [NodeID: Instant] = [:]
 
     init(_ gateway: GatewayLoop) {
         self.gateway = gateway

@@ -21,7 +21,7 @@ final class LeaseKeeper {
 
     private let shard: Shard
     private unowned let node: any BrokerNode
-    private let brokers: GatewayLoops
+    private let gateways: GatewayLoops
     private var lease: MetadataLease
     private var status = LeaseStatus(expiry: .zero, fencedThrough: .zero)
     private var hasWork = true
@@ -45,16 +45,16 @@ final class LeaseKeeper {
     private var isTimerSet = false
     private var isStopping = false
 
-    init(_ shard: Shard, node: any BrokerNode, brokers: GatewayLoops) {
+    init(_ shard: Shard, node: any BrokerNode, gateways: GatewayLoops) {
         self.shard = shard
         self.node = node
-        self.brokers = brokers
+        self.gateways = gateways
         snapshotIndex = shard.topologyApplied
         lastTick = node.instant
         urgentUntil = lastTick + MetadataLease.longestDuration
         lease = MetadataLease(
             node: shard.node, incarnation: shard.incarnation, failureTimeout: shard.failureTimeout, now: lastTick)
-        brokers.setLease(status)
+        gateways.setLease(status)
     }
 
     func handle(_ event: GatewayEvent) {
@@ -92,7 +92,7 @@ final class LeaseKeeper {
             lease.receive(try LeaseMessage(decoding: payload), from: sender, now: node.instant)
             hasWork = true
         } catch {
-            brokers.main.logger.error("cannot decode a lease message: \(error)", metadata: ["node": "\(sender)"])
+            gateways.main.logger.error("cannot decode a lease message: \(error)", metadata: ["node": "\(sender)"])
         }
     }
 
@@ -108,7 +108,7 @@ final class LeaseKeeper {
     func barrier(of route: NewRoute) -> LogIndex { max(newRoutes[route] ?? .zero, snapshotIndex) }
 
     /// Answers true when every node that has a lease knows the routes up to `barrier`, or false after a timeout.
-    func whenRoutesHold(through barrier: LogIndex, _ answer: @escaping (Bool) -> Void) {
+    func whenRoutesFenced(through barrier: LogIndex, _ answer: @escaping (Bool) -> Void) {
         guard !areRoutesFenced(through: barrier) else { return answer(true) }
         routeWaiters.insert(
             RouteWaiter(barrier: barrier, deadline: node.instant + LoopLease.fenceTimeout, answer: answer),
@@ -156,7 +156,7 @@ final class LeaseKeeper {
         guard next != status else { return }
         if next.fencedThrough != status.fencedThrough { newRoutes = newRoutes.filter { $1 > next.fencedThrough } }
         status = next
-        brokers.setLease(next)
+        gateways.setLease(next)
     }
 
     /// Clears a barrier as soon as the last grant ends, and not only at the following tick.
@@ -189,7 +189,7 @@ final class LeaseKeeper {
         }
         hasDeletion = false
         hasNewRoute = false
-        brokers.whenAllApplied { [weak self] in
+        gateways.whenAllApplied { [weak self] in
             self?.lease.appliedByAllLoops = index
             self?.hasWork = true
         }
@@ -207,7 +207,7 @@ final class LeaseKeeper {
         let hasProgressed = lease.appliedByAllLoops != reportedApplied || lease.cleared != reportedCleared
         // A starting node needs no lease. Holding one would delay barriers for as long as it replays its log.
         guard shard.isMetadataCurrent, now >= nextRenewal || hasProgressed && now < urgentUntil else { return }
-        nextRenewal = now + lease.usualDuration / 8
+        nextRenewal = now + lease.baseDuration / 8
         reportedApplied = lease.appliedByAllLoops
         reportedCleared = lease.cleared
         // A learner asks only the voters, because the grants of other learners do not count.

@@ -107,7 +107,7 @@ package final class MetadataRequests {
                 continue
             }
             answers.append { [leases, barrier = leases.barrier(of: route)] in
-                leases.whenRoutesHold(through: barrier) {
+                leases.whenRoutesFenced(through: barrier) {
                     proposal.completion($0 ? .success(outcome) : .failure(.unavailable))
                 }
             }

@@ -7,7 +7,7 @@ package import Topology
 ///
 /// It is confined to the main event loop. ``WiredNode`` implements the calls from the gateways to the shard.
 package final class NodeWiring {
-    package let brokers: GatewayLoops
+    package let gateways: GatewayLoops
     package let announcer: NodeAnnouncer
     package let requests: MetadataRequests
     private let leases: LeaseKeeper
@@ -17,42 +17,42 @@ package final class NodeWiring {
     ///   - node: must outlive the wiring.
     ///   - record: how this node is listed in the metadata.
     ///   - defaults: the first virtual host and user of a new cluster.
-    package init(_ node: any WiredNode, brokers: GatewayLoops, record: NodeRecord, defaults: TopologyBootstrap) {
-        self.brokers = brokers
+    package init(_ node: any WiredNode, gateways: GatewayLoops, record: NodeRecord, defaults: TopologyBootstrap) {
+        self.gateways = gateways
         shard = node.shard
         announcer = NodeAnnouncer(node, record: record, defaults: defaults)
-        leases = LeaseKeeper(shard, node: node, brokers: brokers)
-        requests = MetadataRequests(shard, node: node, leases: leases) { brokers.whenAllApplied($0) }
+        leases = LeaseKeeper(shard, node: node, gateways: gateways)
+        requests = MetadataRequests(shard, node: node, leases: leases) { gateways.whenAllApplied($0) }
     }
 
     package func handle(_ event: GatewayEvent) {
         switch event {
         case .tick: announcer.announce(metadataLeader: shard.topologyLeader)
         case .leaderChanged(.topology, _, _): return announcer.announce(metadataLeader: shard.topologyLeader)
-        case .gatewayMessage(let payload, let sender, _) where LeaseMessage.isOne(payload):
+        case .gatewayMessage(let payload, let sender, _) where LeaseMessage.isLeaseMessage(payload):
             return leases.receive(payload, from: sender)
         default: break
         }
-        brokers.receive(event)
+        gateways.receive(event)
         leases.handle(event)
         requests.handle(event)
     }
 
     /// Stops the gateways permanently, and releases the node's lease. The clients must have been disconnected.
     package func stop() {
-        brokers.stop()
+        gateways.stop()
         leases.release()
     }
 
     /// Sends the gateways' buffered output. It is called before each flush of the shard.
     package func flush() {
-        brokers.flush()
+        gateways.flush()
         requests.flush()
     }
 
     /// Ends the tick, after all of the shard's output has been passed to `handle`.
     package func flushed() {
         leases.flushed()
-        brokers.flushed()
+        gateways.flushed()
     }
 }

@@ -29,7 +29,7 @@ extension WiredNode {
     package func flushed() { wiring.flushed() }
 
     package func setAlarmedNodes(_ nodes: [NodeID]) { shard.healer.alarmedNodes = nodes }
-    package func countKeys(_ done: @escaping ([Int]) -> Void) { KeyCensus().run(on: self, done) }
+    package func countKeys(_ done: @escaping ([Int]) -> Void) { DeduplicationKeyCounter().run(on: self, done) }
 
     package func forgetKeys(above ceiling: Int, for node: NodeID, logger: Logger) {
         onEachShard { shard in
@@ -55,7 +55,7 @@ extension WiredNode {
     package func propose(
         _ command: TopologyCommand, completion: @escaping (Result<TopologyOutcome, ProposeFailure>) -> Void
     ) {
-        wiring.requests.propose(command) { [weak self, lease = wiring.brokers.main.lease] result in
+        wiring.requests.propose(command) { [weak self, lease = wiring.gateways.main.lease] result in
             guard let self, case .success(let outcome) = result else { return completion(result) }
             whenOwnerIsKnown(ofQueueFoundBy: outcome, until: instant + Takeover.delay) {
                 guard case .queue(let record, _) = outcome else { return completion(result) }
@@ -96,7 +96,7 @@ extension WiredNode {
 
     package func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
         if gateway.node == nodeID {
-            wiring.brokers.receive(.gatewayMessage(payload, from: nodeID, loop: gateway.loop))
+            wiring.gateways.receive(.gatewayMessage(payload, from: nodeID, loop: gateway.loop))
         } else {
             shard.sendToGateway(of: gateway.node, loop: gateway.loop, payload)
         }

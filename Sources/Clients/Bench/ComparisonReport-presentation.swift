@@ -16,7 +16,7 @@ extension ComparisonReport {
                 return "FAILED: the load '\(row.scenario.name)' on \(broker) ended with \(failed.violations.listed())."
             }
         }
-        let rate = ComparisonRow.Figure.confirmed
+        let rate = ComparisonRow.Metric.confirmed
         let best = rows.filter { $0.median(rate, of: 0) ?? 0 > 0 }
             .max { $0.median(rate, of: 0) ?? 0 < $1.median(rate, of: 0) ?? 0 }
         guard let best else { return "\(brokers.listed()) completed \(rows.count.counted("load")) without an error." }
@@ -35,7 +35,7 @@ extension ComparisonReport {
 
     private func table(_ row: ComparisonRow) -> [[String]] {
         var table = [["figure"] + brokers + (brokers.count == 2 ? ["ratio"] : [])]
-        for metric in ComparisonRow.Figure.all {
+        for metric in ComparisonRow.Metric.all {
             let medians = row.reports.indices.map { row.median(metric, of: $0) }
             let isSupported = row.reports.joined().allSatisfy { $0.confirmLatency.count >= metric.samples }
             guard isSupported, medians.contains(where: { $0 != nil }) else { continue }
@@ -65,7 +65,7 @@ extension ComparisonReport {
         return parts.joined(separator: "\n\n")
     }
 
-    private func chart(_ caption: String, _ metric: ComparisonRow.Figure, unit: String) -> [Chart] {
+    private func chart(_ caption: String, _ metric: ComparisonRow.Metric, unit: String) -> [Chart] {
         var bars: [Chart.Bar] = []
         for row in rows {
             for (index, broker) in brokers.enumerated() {
@@ -108,8 +108,8 @@ extension ComparisonReport {
             (broker, MessageAccount(rows.flatMap { $0.reports[index] }.reduce(Integrity()) { $0 + $1.integrity }))
         }
         page.accounts(accounts, explanation: LoadReport.accountExplanation)
-        var facts = Array(zip(["Broker", "Compared with"], servers))
-        facts += rows.map { ("Load \($0.scenario.name)", $0.reports[0][0].options.summary) }
-        return page.html(facts: facts, environment: environment)
+        var runInfo = Array(zip(["Broker", "Compared with"], servers))
+        runInfo += rows.map { ("Load \($0.scenario.name)", $0.reports[0][0].options.summary) }
+        return page.html(runInfo: runInfo, environment: environment)
     }
 }

@@ -12,7 +12,7 @@ package struct ComparisonRow: Sendable {
         self.reports = reports
     }
 
-    struct Figure: Sendable {
+    struct Metric: Sendable {
         let name: String
         let title: String
         let digits: Int
@@ -20,7 +20,7 @@ package struct ComparisonRow: Sendable {
         var samples: UInt64 = 0
         let value: @Sendable (LoadReport) -> Double?
 
-        static let confirmed = Figure(name: "confirmed_per_s", title: "confirmed messages/s", digits: 0) {
+        static let confirmed = Metric(name: "confirmed_per_s", title: "confirmed messages/s", digits: 0) {
             $0.options.declaresOnly ? nil : $0.confirmRate
         }
         static let medianLatency = latency("confirm_p50_ms", "median", \.p50, samples: 1)
@@ -28,21 +28,21 @@ package struct ComparisonRow: Sendable {
         /// In the order of a table's rows.
         static let all = [
             confirmed,
-            Figure(name: "drained_per_s", title: "drained messages/s", digits: 0) { $0.drainRate },
+            Metric(name: "drained_per_s", title: "drained messages/s", digits: 0) { $0.drainRate },
             medianLatency,
             latency("confirm_p99_ms", "p99", \.p99, samples: 100),
             latency("confirm_p999_ms", "p99.9", \.p999, samples: 1_000),
-            Figure(name: "server_cpu_s_per_million", title: "CPU seconds per million messages", digits: 2) {
+            Metric(name: "server_cpu_s_per_million", title: "CPU seconds per million messages", digits: 2) {
                 $0.serverCPUPerMillion
             },
-            Figure(name: "idle_resident_mib", title: "memory before the run (MiB)", digits: 0) {
+            Metric(name: "idle_resident_mib", title: "memory before the run (MiB)", digits: 0) {
                 $0.idleResidentBytes.map { Double($0) / Double(1 << 20) }
             },
-            Figure(name: "server_resident_mib", title: "memory after the run (MiB)", digits: 0) {
+            Metric(name: "server_resident_mib", title: "memory after the run (MiB)", digits: 0) {
                 $0.serverResidentBytes.map { Double($0) / Double(1 << 20) }
             },
-            Figure(name: "declare_ms", title: "time per declaration (ms)", digits: 2, value: \.declareMilliseconds),
-            Figure(name: "resident_kib_per_queue", title: "memory per queue and process (KiB)", digits: 1) {
+            Metric(name: "declare_ms", title: "time per declaration (ms)", digits: 2, value: \.declareMilliseconds),
+            Metric(name: "resident_kib_per_queue", title: "memory per queue and process (KiB)", digits: 1) {
                 $0.residentBytesPerQueue.map { $0 / 1_024 }
             },
         ]
@@ -50,15 +50,15 @@ package struct ComparisonRow: Sendable {
         private static func latency(
             _ name: String, _ title: String, _ percentile: any KeyPath<LatencySummary, Interval> & Sendable,
             samples: UInt64
-        ) -> Figure {
-            Figure(name: name, title: "\(title) confirm latency (ms)", digits: 2, samples: samples) {
+        ) -> Metric {
+            Metric(name: name, title: "\(title) confirm latency (ms)", digits: 2, samples: samples) {
                 $0.confirmLatency.count > 0 ? $0.confirmLatency[keyPath: percentile].inMilliseconds : nil
             }
         }
     }
 
     /// The median over a broker's runs; nil if they lack this metric.
-    func median(_ metric: Figure, of broker: Int) -> Double? {
+    func median(_ metric: Metric, of broker: Int) -> Double? {
         let values = reports[broker].compactMap(metric.value).sorted()
         guard !values.isEmpty else { return nil }
         let upper = values[values.count / 2]
@@ -66,7 +66,7 @@ package struct ComparisonRow: Sendable {
     }
 
     /// The first broker's median divided by the second's.
-    func ratio(_ metric: Figure) -> Double? {
+    func ratio(_ metric: Metric) -> Double? {
         guard reports.count == 2, let own = median(metric, of: 0), let other = median(metric, of: 1), other > 0 else {
             return nil
         }
@@ -101,7 +101,7 @@ package struct ComparisonReport: Sendable {
 
     private func broker(_ row: ComparisonRow, _ index: Int) -> JSON {
         var medians: [String: JSON] = [:]
-        for metric in ComparisonRow.Figure.all {
+        for metric in ComparisonRow.Metric.all {
             medians[metric.name] = row.median(metric, of: index).map { .rounded($0) } ?? .null
         }
         return [
@@ -112,7 +112,7 @@ package struct ComparisonReport: Sendable {
 
     private func ratios(_ row: ComparisonRow) -> [String: JSON] {
         var ratios: [String: JSON] = [:]
-        for metric in ComparisonRow.Figure.all { ratios[metric.name] = row.ratio(metric).map { .rounded($0) } }
+        for metric in ComparisonRow.Metric.all { ratios[metric.name] = row.ratio(metric).map { .rounded($0) } }
         return ratios
     }
 }

@@ -84,13 +84,13 @@ extension LoadReport {
         consumers, no delivery is owed.
         """
 
-    private var keyFigures: [KeyFigure] {
+    private var keyMetrics: [KeyMetric] {
         let hasConfirms = options.confirmWindow > 0
-        let rate = KeyFigure(
+        let rate = KeyMetric(
             "Messages per second", (hasConfirms ? confirmRate : publishRate).grouped,
             note: hasConfirms ? "confirmed" : "published without confirms")
         let latency = latencies.prefix(1).map {
-            KeyFigure("Median latency", $0.summary.p50.phrase, note: "\($0.name); at most \($0.summary.maximum.phrase)")
+            KeyMetric("Median latency", $0.summary.p50.phrase, note: "\($0.name); at most \($0.summary.maximum.phrase)")
         }
         guard options.consumers > 0 else { return [rate] + latency }
         return [rate] + latency + [.messagesLost(integrity.lost, note: "of \(integrity.sent.grouped) published")]
@@ -98,7 +98,7 @@ extension LoadReport {
 
     package func html(_ environment: RunEnvironment) -> String {
         var page = ReportPage(title: "Benchmark report", result: result, isClean: isClean)
-        if !options.declaresOnly { page.figures(keyFigures) }
+        if !options.declaresOnly { page.metrics(keyMetrics) }
         if !confirmedPerSecond.isEmpty {
             func line(_ name: String, _ colour: Palette, _ counts: [UInt64]) -> Chart.Line {
                 Chart.Line(name, colour, counts.enumerated().map { (Double($0.offset + 1), Double($0.element)) })
@@ -121,8 +121,8 @@ extension LoadReport {
         if !options.declaresOnly {
             page.accounts([(server.name, MessageAccount(integrity))], explanation: Self.accountExplanation)
         }
-        var facts = [("Broker", server.text), ("Load", options.summary)]
-        if !options.label.isEmpty { facts.append(("Label", options.label)) }
-        return page.html(facts: facts, environment: environment)
+        var runInfo = [("Broker", server.text), ("Load", options.summary)]
+        if !options.label.isEmpty { runInfo.append(("Label", options.label)) }
+        return page.html(runInfo: runInfo, environment: environment)
     }
 }

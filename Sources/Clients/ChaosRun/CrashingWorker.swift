@@ -37,7 +37,7 @@ package struct CrashingWorker: Sendable {
         } catch {
             guard !Task.isCancelled else { return }
             Output.warn("the worker is not restarted: \(error)")
-            await watch.noteBreakdown(error)
+            await watch.noteEarlyEnd(error)
         }
     }
 

@@ -12,7 +12,7 @@ package struct FaultSequence: Sendable {
     private let cluster: Cluster
     private let watch: RunWatch
     private let relay: ClientRelayControl
-    private let director: StormDirector
+    private let director: FaultInjector
     private let calm: Double?
     private let aims: Bool
     private var plan: FaultPlan
@@ -33,7 +33,7 @@ package struct FaultSequence: Sendable {
         self.calm = calm
         self.aims = aims
         relay = ClientRelayControl(cluster)
-        director = StormDirector(commands: .executable(Invocation.executable), nodes: cluster.members.count)
+        director = FaultInjector(commands: .executable(Invocation.executable), nodes: cluster.members.count)
     }
 
     /// Runs until the task is cancelled. The caller has to heal a fault that is still in effect then.
@@ -55,7 +55,7 @@ package struct FaultSequence: Sendable {
         } catch {
             guard !Task.isCancelled else { return }
             Output.warn("no further faults: \(error)")
-            await watch.noteBreakdown(error)
+            await watch.noteEarlyEnd(error)
         }
     }
 

@@ -34,7 +34,7 @@ extension RunReview {
         return "\(clients.count.counted("client")) came through \(hits.count.counted("fault")) without a finding\(end)."
     }
 
-    private var keyFigures: [KeyFigure] {
+    private var keyMetrics: [KeyMetric] {
         let failover = run.failovers.values.max().flatMap { $0 > 0 ? $0.duration : nil }
         let recoveries = clients.flatMap { client in
             client.history.recoveries.map { (client.history.name, $0.resumed ?? 0) }
@@ -86,7 +86,7 @@ extension RunReview {
     package func html(repetition: String, environment: RunEnvironment) -> String {
         let hasPassed = !result.hasPrefix("FAILED") && !hits.isEmpty
         var page = ReportPage(title: "Review of an application", result: result, isClean: hasPassed)
-        page.figures(keyFigures)
+        page.metrics(keyMetrics)
         page.charts([.timeline("Faults, and the longest wait of a client after each", timeline)])
         for client in shownClients { for finding in client.findings { page.warning(finding.text(about: client)) } }
         for remark in remarks { page.warning(remark) }
@@ -109,6 +109,6 @@ extension RunReview {
         // Show the command that repeats the run, with its seed, instead of the one that was typed.
         var environment = environment
         environment.command = repetition
-        return page.html(facts: [("Nodes", "\(run.nodes)")], environment: environment)
+        return page.html(runInfo: [("Nodes", "\(run.nodes)")], environment: environment)
     }
 }

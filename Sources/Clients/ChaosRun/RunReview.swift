@@ -66,7 +66,7 @@ package struct RunReview: Sendable {
     }
 
     /// The reasons to fail a run whose command has passed.
-    package func objections(isStrict: Bool, minimumFaults: Int?) -> [String] {
+    package func failureReasons(isStrict: Bool, minimumFaults: Int?) -> [String] {
         var reasons: [String] = []
         if case let minimum = minimumFaults ?? (isStrict ? 1 : 0), hits.count < minimum {
             reasons.append("\(hits.count.counted("fault")) hit a client, and at least \(minimum) had to")

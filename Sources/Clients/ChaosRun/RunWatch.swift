@@ -70,7 +70,7 @@ package actor RunWatch {
     /// Snapshots the connection journal, ends all faults, and reads the nodes' final counts.
     package func finish() async -> RunEvidence {
         let ended = ClientJournal.now
-        do { try update() } catch { noteBreakdown(error) }
+        do { try update() } catch { noteEarlyEnd(error) }
         let final = journal
         _ = newCrashes()
         // Heal first, because a paused or partitioned node cannot be queried.
@@ -80,7 +80,7 @@ package actor RunWatch {
         // Read the queues first, so that every message that has left one is in the relay's counts.
         evidence.queues = await readQueues()
         do { evidence.messages = try ClientRelayControl(cluster).messages() ?? MessageSummary() } catch {
-            noteBreakdown(error)
+            noteEarlyEnd(error)
         }
         var result = evidence
         result.ended = ended
@@ -98,7 +98,7 @@ package actor RunWatch {
         return result
     }
 
-    func noteBreakdown(_ error: any Error) { evidence.breakdown = evidence.breakdown ?? "\(error)" }
+    func noteEarlyEnd(_ error: any Error) { evidence.breakdown = evidence.breakdown ?? "\(error)" }
 
     // MARK: The relay
 

@@ -36,7 +36,7 @@ package struct Cluster: Sendable {
         let directory = try currentDirectory()
         try Privileges.becomeOwner(of: directory)
         let ports = try requestedPorts() ?? Ports(offset: 0)
-        if Privileges.isSetAside, let resolved = Files.resolved(directory) {
+        if Privileges.runsAsOwner, let resolved = Files.resolved(directory) {
             try Cluster(directory: resolved, portsIfNew: ports).reclaimFiles()
         }
         return Cluster(directory: directory, portsIfNew: ports)

@@ -144,7 +144,7 @@ package struct NodeLog<D: Disk>: Sendable {
         guard let draft else { return nil }
         let head = FrameHeader.size + chain.directory.count + draft.directory.count
         // Start a sync marker on a new page, so that one bad page cannot erase both it and the frame before it.
-        let gap = draft.isOnlySyncMarker ? active.pageRest : 0
+        let gap = draft.isOnlySyncMarker ? active.bytesToPageEnd : 0
         let frameLength = gap + align(head + draft.recordsLength, to: SegmentHeader.alignment)
         if !active.hasSpace(for: frameLength, directoryLength: draft.directory.count) {
             if ready.isEmpty && active.position >= configuration.growthLimit {
@@ -216,7 +216,7 @@ package struct NodeLog<D: Disk>: Sendable {
 
     private mutating func makeDraft() -> FrameDraft? {
         invariant(stagedCount == durableCount + UInt64(staged.count), "each submission is durable or still staged")
-        var flags: FrameHeader.Flags = [.attestsPrevious]
+        var flags: FrameHeader.Flags = [.previousWasSynced]
         var batch: [Submission] = []
         var bytes = 0
         // Keep frames small on a full disk: a frame that does not fit wastes the rest of the preallocated segment.

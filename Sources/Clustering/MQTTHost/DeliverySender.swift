@@ -94,7 +94,7 @@ final class DeliverySender {
 
     /// Whether the message is so large that gateways cache it, instead of receiving it in each frame that needs it.
     func isLarge(_ message: StoredMessage) -> Bool {
-        message.length >= KeptMessages.threshold && store.machine.rules.isSecond
+        message.length >= KeptMessages.threshold && store.machine.rules.hasExtendedFrames
     }
 
     private func awaitEntries(of cursor: DeliveryCursor, _ queue: DeliveryQueue, below end: UInt64) {
@@ -115,7 +115,8 @@ final class DeliverySender {
     /// Whether the client could take another message, but no packet identifier is free until the oldest is finished.
     private func isBlocked(_ cursor: DeliveryCursor, _ queue: DeliveryQueue) -> Bool {
         let end = queue.first + DeliveryQueue.window
-        guard cursor.next == end, queue.next > end, cursor.session != StoredSession.wills, store.machine.rules.isSecond,
+        guard cursor.next == end, queue.next > end, cursor.session != StoredSession.wills,
+            store.machine.rules.hasExtendedFrames,
             let slots = store.machine.queues.sessions.read(cursor.session, { Int($0.receiveMaximum) })
         else { return false }
         return (queue.first..<end).count { queue[$0] != nil } < min(slots, Int(DeliveryQueue.window))

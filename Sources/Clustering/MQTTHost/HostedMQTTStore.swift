@@ -21,7 +21,7 @@ final class HostedMQTTStore: HostedMachine {
     }
 
     var state: any GroupState { machine }
-    var refersToNothing: Bool { machine.queues.messages.count == 0 }
+    var hasNoLiveEntries: Bool { machine.queues.messages.count == 0 }
     var nextTimeout: WallTime? { machine.nextTimeout }
     var servesOtherNodes: Bool { true }
 

@@ -84,7 +84,7 @@ final class MQTTStoreLeader {
     }
 
     private func proposeWaiting() {
-        if isServing && !hasProposedUpgrade && !store.machine.rules.isSecond && host.topology.isEnabled(.mqttStore2) {
+        if isServing && !hasProposedUpgrade && !store.machine.rules.isVersion2 && host.topology.isEnabled(.mqttStore2) {
             hasProposedUpgrade = true
             propose(MQTTStoreBatch([.upgrade(.second(workPerStep: store.service.workLimit))]))
         }

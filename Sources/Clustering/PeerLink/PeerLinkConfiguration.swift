@@ -37,7 +37,7 @@ package struct PeerLinkConfiguration: Sendable {
     /// The port to bind if a proxy forwards the advertised port to it. Peers are not told this port.
     package var bindPort: UInt16?
     /// How far the data directory had advanced at startup, so that peers can detect a rollback; nil if unknown.
-    package var found: StoreMark?
+    package var found: StartupLogPosition?
     /// The other nodes; this node itself is ignored when listed.
     package var peers: [PeerEndpoint]
     /// The cluster's secrets. This node authenticates with the first and accepts any, which allows rolling changes.

@@ -60,10 +60,12 @@ extension HostedQueue {
     fileprivate func read(_ image: QueueImage, from position: Int, requestID: UInt64) {
         guard image.reading == nil else { return service.output.images.append((requestID, .unreadable)) }
         self.image?.reading = QueueImage.Reading(requestID: requestID, ranges: position..<position, entries: [:])
-        let heirs = image.ranges[position...].prefix(QueueImage.heirLimit).filter { $0.place != nil && $0.due == .zero }
-        replica.readBodies(of: heirs.map(\.firstID), byteLimit: QueueImage.partSize) { [weak self] bodies in
+        let replacements = image.ranges[position...].prefix(QueueImage.replacementLimit).filter {
+            $0.place != nil && $0.due == .zero
+        }
+        replica.readBodies(of: replacements.map(\.firstID), byteLimit: QueueImage.partSize) { [weak self] bodies in
             guard let self, self.image?.reading?.requestID == requestID else { return }
-            self.image?.reading?.heirs = bodies
+            self.image?.reading?.replacements = bodies
             readEntriesOfImage()
         }
     }
@@ -76,7 +78,7 @@ extension HostedQueue {
         var last = LogIndex.zero
         var size = 0
         for range in image.ranges[position...] {
-            if range.index != last && reading.heirs[range.firstID] == nil {
+            if range.index != last && reading.replacements[range.firstID] == nil {
                 guard size < QueueImage.partSize else { break }
                 last = range.index
                 if let entry = replica.cachedEntry(at: last) {
@@ -115,7 +117,7 @@ extension HostedQueue {
         var part = QueueImagePart()
         var position = reading.ranges.lowerBound
         for range in image.ranges[reading.ranges] {
-            if let replacement = reading.heirs[range.firstID] {
+            if let replacement = reading.replacements[range.firstID] {
                 part.messages.append(QueueImagePart.Message(body: replacement.bytes, due: .zero))
                 position += 1
                 continue

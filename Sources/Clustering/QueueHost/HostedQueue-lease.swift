@@ -80,7 +80,7 @@ extension HostedQueue {
 
     /// Whether the deletion must wait for dead letters to be forwarded. Only an auto-delete limits that wait.
     private func awaitsDeadLetters() -> Bool {
-        guard !machine.isSealed, machine.unconfirmedLetters > 0 else { return false }
+        guard !machine.isSealed, machine.unconfirmedDeadLetters > 0 else { return false }
         guard isAbandoned else { return true }
         let since = leadership?.lease?.deadLettersSince ?? host.now
         leadership?.lease?.deadLettersSince = since

@@ -37,7 +37,7 @@ final class HostedQueue: HostedMachine {
     enum Read {
         case counts(GatewayID, requestID: UInt64)
         case image
-        case piece(PieceRequest, ticket: UInt64)
+        case chunk(ScanChunkRequest, ticket: UInt64)
         case stream(StreamReplicaRequest)
     }
 
@@ -88,7 +88,7 @@ final class HostedQueue: HostedMachine {
     }
 
     var state: any GroupState { machine }
-    var refersToNothing: Bool { storage.isDormant || readMachine { $0.isEmpty } }
+    var hasNoLiveEntries: Bool { storage.isDormant || readMachine { $0.isEmpty } }
     var nextTimeout: WallTime? { storage.isDormant ? nil : readMachine { $0.nextTimeout } }
     var servesOtherNodes: Bool { true }
     var hasClients: Bool { !storage.isDormant && readMachine { $0.sessionCount > 0 } }
@@ -128,7 +128,7 @@ final class HostedQueue: HostedMachine {
             proposePortCommands(leadership)
             if leadership.lease != nil || machine.isSealed { noteUse(service.effects) }
         }
-        if lastTable != nil && refersToNothing { lastTable = nil }
+        if lastTable != nil && hasNoLiveEntries { lastTable = nil }
     }
 
     func restore(_ state: any GroupState, at index: LogIndex) {
@@ -165,10 +165,10 @@ final class HostedQueue: HostedMachine {
             service.countDepartures(of: replica) { $0.deleted += UInt64(left) }
         }
         dropImage()
-        service.refusePieceReads(of: replica.group)
+        service.refuseScanChunkReads(of: replica.group)
         for id in reads.keys.sorted() {
             if case .image? = reads[id] { service.refuseImage(id) }
-            if case .piece(_, let ticket)? = reads[id] { service.output.pieces.append((ticket, .notLeader)) }
+            if case .chunk(_, let ticket)? = reads[id] { service.output.scanChunks.append((ticket, .notLeader)) }
         }
         service.remove(replica.group)
     }
@@ -395,7 +395,7 @@ final class HostedQueue: HostedMachine {
         case .counts(let gateway, let requestID):
             service.refuse(.status(gateway: gateway, requestID: requestID), group: replica.group)
         case .image: service.refuseImage(id)
-        case .piece(_, let ticket): service.output.pieces.append((ticket, .notLeader))
+        case .chunk(_, let ticket): service.output.scanChunks.append((ticket, .notLeader))
         case .stream(let request): service.streams.refuse(request, group: replica.group)
         }
     }
@@ -407,7 +407,7 @@ final class HostedQueue: HostedMachine {
             guard !isAbandoned, leadership?.lease?.end ?? .open == .open else { return false }
             service.deliver([(gateway, .status(requestID: requestID, of: machine))], group: replica.group)
         case .image?: takeImage(id: id)
-        case .piece(let request, let ticket)?: readPiece(request, ticket: ticket)
+        case .chunk(let request, let ticket)?: readScanChunk(request, ticket: ticket)
         case .stream(let request)?:
             if let stream {
                 stream.server.answer(request)
@@ -422,7 +422,7 @@ final class HostedQueue: HostedMachine {
 
     func entriesRead(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>) {
         if stream?.writer.entriesRead(id, result) == true { return }
-        if let read = service.pieceReads.removeValue(forKey: id) { return finish(read, result) }
+        if let read = service.scanChunkReads.removeValue(forKey: id) { return finish(read, result) }
         if keyReader?.finishRead(id, try? result.get().first) == true { return }
         if headReads.remove(id) != nil { head.finishReading(try? result.get().first) } else { imageRead(id, result) }
     }

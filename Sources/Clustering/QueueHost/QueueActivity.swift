@@ -34,7 +34,7 @@ extension QueueService {
         let now = host.now
         return groups.filter { group in
             guard let queue = queues[group] else { return false }
-            return !queue.samples.isAtRest(at: now) || queue.stream != nil || !queue.refersToNothing || queue.hasClients
+            return !queue.samples.isIdle(at: now) || queue.stream != nil || !queue.hasNoLiveEntries || queue.hasClients
         }
     }
 

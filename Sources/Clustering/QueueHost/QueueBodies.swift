@@ -28,7 +28,7 @@ struct QueueBodies: MessageBodySource {
         let replica = queue.replica
         guard let first = waiting.first, !replica.isPrefetching(for: gateway), replica.entry(at: first.index) == nil
         else { return }
-        if leadership.waste.isTolerable(queue.service.configuration) {
+        if leadership.waste.prefersWholeEntries(queue.service.configuration) {
             return leadership.waste.readEntries(bytes: replica.prefetch(from: first.index))
         }
         let missing = waiting.prefix(Self.batchLimit).filter { replica.entry(at: $0.index) == nil }

@@ -53,7 +53,7 @@ extension QueueService {
         return QueueDetails(
             contents: contents, messageBytes: bytes,
             consumerCapacity: consumers == 0 ? 0 : queue.samples.capacity(at: now, isBacklogged: queue.isBacklogged),
-            idleSince: queue.samples.isAtRest(at: now) ? queue.samples.lastActivity : nil, head: queue.head.bytes,
+            idleSince: queue.samples.isIdle(at: now) ? queue.samples.lastActivity : nil, head: queue.head.bytes,
             isReading: queue.head.awaited != nil, stream: queue.stream?.summary)
     }
 

@@ -45,7 +45,7 @@ struct QueueImage {
         var entries: [LogIndex: Entry]
         /// The bodies of messages that replaced jobs. They are out of log order, so they are read without their
         /// entries.
-        var heirs = ScatteredBodies()
+        var replacements = ScatteredBodies()
     }
 
     /// An image that is not read for this long is discarded.
@@ -55,5 +55,5 @@ struct QueueImage {
     /// The bytes of entries in one part. The last entry may exceed this limit.
     static let partSize = 1 << 20
     /// The maximum number of job replacements whose bodies one part reads individually.
-    static let heirLimit = 4_096
+    static let replacementLimit = 4_096
 }

@@ -10,12 +10,13 @@ package struct QueueOutput: Sendable {
     package var deadLettersWaiting: [GroupID] = []
     package var overdueMoves: [(source: GroupID, move: OverdueMove)] = []
     package var images: [(requestID: UInt64, answer: QueueImageAnswer)] = []
-    package var pieces: [(ticket: UInt64, answer: PieceAnswer)] = []
+    package var scanChunks: [(ticket: UInt64, answer: ScanChunkAnswer)] = []
     /// Work on the files of streams. The jobs run in order, and each is answered by `StreamService.finished`.
     package var streamJobs: [StreamJob] = []
 
     package var isEmpty: Bool {
-        leaderMessages.isEmpty && deadLettersWaiting.isEmpty && images.isEmpty && pieces.isEmpty && streamJobs.isEmpty
+        leaderMessages.isEmpty && deadLettersWaiting.isEmpty && images.isEmpty && scanChunks.isEmpty
+            && streamJobs.isEmpty
             && overdueMoves.isEmpty
     }
 }

@@ -24,7 +24,7 @@ package final class QueueService: MachineService {
     /// The effects of the entry that was applied last. All queues share the buffer.
     var effects: [QueueEffect] = []
     /// The chunks of message scans that are waiting for the disk, by the ID of the read.
-    var pieceReads: [UInt64: PieceRead] = [:]
+    var scanChunkReads: [UInt64: ScanChunkRead] = [:]
     private var rules = RulePass()
     /// The event loops of this node that are behind on their deliveries, and the queues that wait for each.
     private var backedUpLoops: [UInt16: Set<GroupID>] = [:]

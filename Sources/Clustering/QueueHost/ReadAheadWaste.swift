@@ -11,7 +11,7 @@ struct ReadAheadWaste {
 
     private var bytes = 0
 
-    func isTolerable(_ configuration: ShardConfiguration) -> Bool {
+    func prefersWholeEntries(_ configuration: ShardConfiguration) -> Bool {
         bytes <= min(configuration.readAhead, configuration.readBackLimit / 4)
     }
 

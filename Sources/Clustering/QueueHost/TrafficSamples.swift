@@ -79,7 +79,7 @@ package struct TrafficSamples {
         at now: Instant, isBacklogged: Bool = false, _ queue: @autoclosure () -> QueueSample
     ) {
         capacity = capacity(at: now, isBacklogged: isBacklogged)
-        let wasAtRest = isAtRest(at: now)
+        let wasAtRest = isIdle(at: now)
         lastActivity = now
         guard wasAtRest || now - newer.at >= TrafficSamples.interval else { return }
         let sample = TimedSample(queue: queue(), at: now)
@@ -90,10 +90,10 @@ package struct TrafficSamples {
     /// The sample from when the queue last became busy, or from five to ten seconds ago if it has been busy for longer.
     var earlier: QueueSample { older.queue }
 
-    func isAtRest(at now: Instant) -> Bool { now - lastActivity >= TrafficSamples.interval }
+    func isIdle(at now: Instant) -> Bool { now - lastActivity >= TrafficSamples.interval }
 
     package func rates(at now: Instant, _ queue: QueueSample) -> QueueRates {
-        guard !isAtRest(at: now) else { return QueueRates() }
+        guard !isIdle(at: now) else { return QueueRates() }
         return QueueRates(from: older.queue, to: queue, within: max(now - older.at, .seconds(1)))
     }
 }

@@ -40,30 +40,30 @@ extension ByteReader {
 
     mutating func readFieldValue(depth: Int) throws(DecodingFailure) -> FieldValue {
         switch try read(UInt8.self) {
-        case FieldLetter.string:
+        case FieldTag.string:
             let bytes = try readLongBytes()
             guard let text = String(validating: bytes, as: UTF8.self) else {
                 return .illFormedString(Bytes(copying: bytes))
             }
             return .string(text)
-        case FieldLetter.bool: return .bool(try read(UInt8.self) != 0)
-        case FieldLetter.int8: return .int8(try read(Int8.self))
-        case FieldLetter.uint8: return .uint8(try read(UInt8.self))
-        case FieldLetter.int16: return .int16(try readBigEndian(Int16.self))
-        case FieldLetter.uint16: return .uint16(try readBigEndian(UInt16.self))
-        case FieldLetter.int32: return .int32(try readBigEndian(Int32.self))
-        case FieldLetter.uint32: return .uint32(try readBigEndian(UInt32.self))
-        case FieldLetter.int64, FieldLetter.alsoInt64: return .int64(try readBigEndian(Int64.self))
-        case FieldLetter.float: return .float(Float(bitPattern: try readBigEndian(UInt32.self)))
-        case FieldLetter.double: return .double(Double(bitPattern: try readBigEndian(UInt64.self)))
-        case FieldLetter.decimal:
+        case FieldTag.bool: return .bool(try read(UInt8.self) != 0)
+        case FieldTag.int8: return .int8(try read(Int8.self))
+        case FieldTag.uint8: return .uint8(try read(UInt8.self))
+        case FieldTag.int16: return .int16(try readBigEndian(Int16.self))
+        case FieldTag.uint16: return .uint16(try readBigEndian(UInt16.self))
+        case FieldTag.int32: return .int32(try readBigEndian(Int32.self))
+        case FieldTag.uint32: return .uint32(try readBigEndian(UInt32.self))
+        case FieldTag.int64, FieldTag.alsoInt64: return .int64(try readBigEndian(Int64.self))
+        case FieldTag.float: return .float(Float(bitPattern: try readBigEndian(UInt32.self)))
+        case FieldTag.double: return .double(Double(bitPattern: try readBigEndian(UInt64.self)))
+        case FieldTag.decimal:
             let scale = try read(UInt8.self)
             return .decimal(scale: scale, value: try readBigEndian(UInt32.self))
-        case FieldLetter.bytes: return .bytes(try readLongString())
-        case FieldLetter.array: return .array(try readFieldArray(depth: depth + 1))
-        case FieldLetter.timestamp: return .timestamp(try readBigEndian(UInt64.self))
-        case FieldLetter.table: return .table(try readFieldTable(depth: depth + 1))
-        case FieldLetter.void: return .void
+        case FieldTag.bytes: return .bytes(try readLongString())
+        case FieldTag.array: return .array(try readFieldArray(depth: depth + 1))
+        case FieldTag.timestamp: return .timestamp(try readBigEndian(UInt64.self))
+        case FieldTag.table: return .table(try readFieldTable(depth: depth + 1))
+        case FieldTag.void: return .void
         default: throw .invalid("field type")
         }
     }
@@ -79,17 +79,17 @@ extension ByteReader {
     /// Validates and skips one value.
     mutating func skipFieldValue(depth: Int) throws(DecodingFailure) {
         switch try read(UInt8.self) {
-        case FieldLetter.string, FieldLetter.bytes: _ = try readLongBytes()
-        case FieldLetter.bool, FieldLetter.int8, FieldLetter.uint8: try skip(1)
-        case FieldLetter.int16, FieldLetter.uint16: try skip(2)
-        case FieldLetter.int32, FieldLetter.uint32, FieldLetter.float: try skip(4)
-        case FieldLetter.decimal: try skip(5)
-        case FieldLetter.int64, FieldLetter.alsoInt64, FieldLetter.double, FieldLetter.timestamp: try skip(8)
-        case FieldLetter.void: break
-        case FieldLetter.table:
+        case FieldTag.string, FieldTag.bytes: _ = try readLongBytes()
+        case FieldTag.bool, FieldTag.int8, FieldTag.uint8: try skip(1)
+        case FieldTag.int16, FieldTag.uint16: try skip(2)
+        case FieldTag.int32, FieldTag.uint32, FieldTag.float: try skip(4)
+        case FieldTag.decimal: try skip(5)
+        case FieldTag.int64, FieldTag.alsoInt64, FieldTag.double, FieldTag.timestamp: try skip(8)
+        case FieldTag.void: break
+        case FieldTag.table:
             var inner = ByteReader(try readLongBytes())
             try inner.skipFields(depth: depth + 1)
-        case FieldLetter.array:
+        case FieldTag.array:
             guard depth < FieldTable.maximumDepth else { throw .invalid("field table: too deep") }
             var inner = ByteReader(try readLongBytes())
             while !inner.isAtEnd { try inner.skipFieldValue(depth: depth + 1) }
@@ -118,39 +118,39 @@ extension ByteWriter {
     /// Appends a type tag and the value.
     public mutating func writeFieldValue(_ value: FieldValue) {
         switch value {
-        case .bool(let value): write(letter: FieldLetter.bool, value ? 1 : 0 as UInt8)
-        case .int8(let value): write(letter: FieldLetter.int8, value)
-        case .uint8(let value): write(letter: FieldLetter.uint8, value)
-        case .int16(let value): write(letter: FieldLetter.int16, value)
-        case .uint16(let value): write(letter: FieldLetter.uint16, value)
-        case .int32(let value): write(letter: FieldLetter.int32, value)
-        case .uint32(let value): write(letter: FieldLetter.uint32, value)
-        case .int64(let value): write(letter: FieldLetter.int64, value)
-        case .float(let value): write(letter: FieldLetter.float, value.bitPattern)
-        case .double(let value): write(letter: FieldLetter.double, value.bitPattern)
-        case .timestamp(let value): write(letter: FieldLetter.timestamp, value)
+        case .bool(let value): write(letter: FieldTag.bool, value ? 1 : 0 as UInt8)
+        case .int8(let value): write(letter: FieldTag.int8, value)
+        case .uint8(let value): write(letter: FieldTag.uint8, value)
+        case .int16(let value): write(letter: FieldTag.int16, value)
+        case .uint16(let value): write(letter: FieldTag.uint16, value)
+        case .int32(let value): write(letter: FieldTag.int32, value)
+        case .uint32(let value): write(letter: FieldTag.uint32, value)
+        case .int64(let value): write(letter: FieldTag.int64, value)
+        case .float(let value): write(letter: FieldTag.float, value.bitPattern)
+        case .double(let value): write(letter: FieldTag.double, value.bitPattern)
+        case .timestamp(let value): write(letter: FieldTag.timestamp, value)
         case .decimal(let scale, let value):
-            write(letter: FieldLetter.decimal, scale)
+            write(letter: FieldTag.decimal, scale)
             writeBigEndian(value)
         case .string(let text):
-            write(FieldLetter.string)
+            write(FieldTag.string)
             writeLongString(text)
         case .illFormedString(let bytes):
-            write(FieldLetter.string)
+            write(FieldTag.string)
             writeLongString(bytes)
         case .bytes(let bytes):
-            write(FieldLetter.bytes)
+            write(FieldTag.bytes)
             writeLongString(bytes)
         case .array(let values):
-            write(FieldLetter.array)
+            write(FieldTag.array)
             let start = count
             writeBigEndian(UInt32(0))
             for value in values { writeFieldValue(value) }
             overwriteBigEndian(at: start, with: UInt32(count - start - 4))
         case .table(let table):
-            write(FieldLetter.table)
+            write(FieldTag.table)
             writeFieldTable(table)
-        case .void: write(FieldLetter.void)
+        case .void: write(FieldTag.void)
         }
     }
 
@@ -161,7 +161,7 @@ extension ByteWriter {
 }
 
 /// The type tags of field values.
-enum FieldLetter {
+enum FieldTag {
     static let bool = UInt8(ascii: "t")
     static let int8 = UInt8(ascii: "b")
     static let uint8 = UInt8(ascii: "B")

@@ -133,10 +133,10 @@ public struct HeaderValue {
     package var encoded: UnsafeRawBufferPointer { raw }
 
     /// Whether it is a byte array rather than a string.
-    package var isByteArray: Bool { raw.first == FieldLetter.bytes }
+    package var isByteArray: Bool { raw.first == FieldTag.bytes }
 
     /// Whether it is a table or an array.
-    package var isCompound: Bool { raw.first == FieldLetter.table || raw.first == FieldLetter.array }
+    package var isCompound: Bool { raw.first == FieldTag.table || raw.first == FieldTag.array }
 
     /// The decoded value; nil if the bytes are invalid.
     public var decoded: FieldValue? {

@@ -7,11 +7,11 @@ package protocol APIObject: Codable, Sendable {
 }
 
 extension APIObject {
-    package init(json: JSON) { self = (try? json.decoded()) ?? Self() }
+    package init(json: JSON) { self = (try? json.decode(Self.self)) ?? Self() }
 }
 
 extension JSON {
-    fileprivate func decoded<Value: Decodable>() throws -> Value {
+    fileprivate func decode<Value: Decodable>(_: Value.Type) throws -> Value {
         if Value.self == JSON.self, let value = self as? Value { return value }
         if Value.self == String.self, let value = text as? Value { return value }
         if Value.self == Bool.self, let value = (bool == true) as? Value { return value }
@@ -29,7 +29,7 @@ private struct Unreadable: Error {}
 private protocol DecodableList { init(json: JSON) }
 
 extension Array: DecodableList where Element: Decodable {
-    fileprivate init(json: JSON) { self = (json.array ?? []).compactMap { try? $0.decoded() as Element } }
+    fileprivate init(json: JSON) { self = (json.array ?? []).compactMap { try? $0.decode(Element.self) } }
 }
 
 private struct Object: Decoder {
@@ -47,9 +47,10 @@ private struct Fields<Key: CodingKey>: KeyedDecodingContainerProtocol {
     var codingPath: [any CodingKey] { [] }
     var allKeys: [Key] { if case .object(let all) = json { all.keys.compactMap(Key.init(stringValue:)) } else { [] } }
 
+    private func value(_ key: Key) -> JSON { json[key.stringValue] ?? .null }
     func contains(_ key: Key) -> Bool { json[key.stringValue] != nil }
-    func decodeNil(forKey key: Key) -> Bool { json[key.stringValue] == .null }
-    func decode<T: Decodable>(_: T.Type, forKey key: Key) throws -> T { try (json[key.stringValue] ?? .null).decoded() }
+    func decodeNil(forKey key: Key) -> Bool { value(key) == .null }
+    func decode<T: Decodable>(_ type: T.Type, forKey key: Key) throws -> T { try value(key).decode(type) }
     // A value that is not a number in range is unknown, and does not make the other fields unreadable.
     func decodeIfPresent(_ type: Int.Type, forKey key: Key) -> Int? { try? decode(type, forKey: key) }
     func decodeIfPresent(_ type: Int64.Type, forKey key: Key) -> Int64? { try? decode(type, forKey: key) }

@@ -20,19 +20,19 @@ package struct MQTTStoreRules: Hashable, Sendable {
         MQTTStoreRules(version: 2, workPerStep: workPerStep, capacity: capacity)
     }
 
-    package var isSecond: Bool { version >= 2 }
+    package var isVersion2: Bool { version >= 2 }
     /// All nodes understand cached messages, blocked sessions and sizes in summaries.
-    package var hasExtendedFrames: Bool { isSecond }
+    package var hasExtendedFrames: Bool { isVersion2 }
     /// All work is counted, and long jobs continue in later entries.
-    var splitsLongJobs: Bool { isSecond }
-    var reservesRoomForConnections: Bool { isSecond }
-    var tracksWillOwners: Bool { isSecond }
+    var splitsLongJobs: Bool { isVersion2 }
+    var reservesRoomForConnections: Bool { isVersion2 }
+    var tracksWillOwners: Bool { isVersion2 }
     /// A retained message that does not fit still removes the topic's previous one.
-    var dropsOutdatedRetained: Bool { isSecond }
-    var marksRetainedReplays: Bool { isSecond }
-    var ordersRetainedByID: Bool { isSecond }
+    var dropsOutdatedRetained: Bool { isVersion2 }
+    var marksRetainedReplays: Bool { isVersion2 }
+    var ordersRetainedByID: Bool { isVersion2 }
     /// A snapshot also has the limits of these rules, the unfinished jobs and the owners of wills.
-    var hasExtendedSnapshot: Bool { isSecond }
+    var hasExtendedSnapshot: Bool { isVersion2 }
 
     /// How far beyond its capacity the store lets existing sessions grow.
     var reserve: Int { capacity / 12 }
@@ -41,7 +41,7 @@ package struct MQTTStoreRules: Hashable, Sendable {
     /// The bytes that published wills may occupy in a full store before it refuses new wills.
     var willReserve: Int { reserve }
     /// The bytes reserved for wills and clean sessions.
-    var connectionShare: Int { reservesRoomForConnections ? capacity / 8 : 0 }
+    var connectionQuota: Int { reservesRoomForConnections ? capacity / 8 : 0 }
 
     func encode(into writer: inout ByteWriter) {
         writer.write(version)

@@ -17,7 +17,7 @@ public struct LeaderPort: Sendable {
     /// The nodes that disconnected in this term. A command that suspends their sessions may still be unapplied.
     var resetNodes: [NodeID] = []
     /// The nodes that have reconnected, and whose sessions a `gatewayUp` command must reactivate.
-    var pendingUps: [(node: NodeID, incarnation: Incarnation)] = []
+    var reconnectedNodes: [(node: NodeID, incarnation: Incarnation)] = []
 
     public init() {}
 
@@ -109,7 +109,7 @@ public struct LeaderPort: Sendable {
     /// recognize retransmissions. Call it before proposing `gatewayDown`, which suspends the node's sessions.
     public mutating func peerLinkReset(_ node: NodeID) {
         guard term != nil else { return }
-        pendingUps.removeAll { $0.node == node }
+        reconnectedNodes.removeAll { $0.node == node }
         if !resetNodes.contains(node) { resetNodes.append(node) }
         for index in gateways.indices where gateways[index].id.node == node { gateways[index].leave() }
     }
@@ -136,12 +136,13 @@ public struct LeaderPort: Sendable {
     /// Encodes a `gatewayUp` command for each reconnected node, so that the queue resumes deliveries to its sessions.
     /// Call it after `receive` and `caughtUp`, and propose the result like any batch. Cheap if no node has reconnected.
     public mutating func ownCommands(machine: borrowing QueueMachine, into encoder: inout CommandEncoder) {
-        guard !pendingUps.isEmpty else { return }
+        guard !reconnectedNodes.isEmpty else { return }
         invariant(isCaughtUp, "sessions are reactivated only from the current state")
-        for (node, incarnation) in pendingUps where !machine.sessions(of: node).isEmpty || hasAccepted(from: node) {
+        for (node, incarnation) in reconnectedNodes where !machine.sessions(of: node).isEmpty || hasAccepted(from: node)
+        {
             encoder.gatewayUp(node, incarnation)
         }
-        pendingUps.removeAll()
+        reconnectedNodes.removeAll()
     }
 }
 
@@ -212,7 +213,7 @@ extension LeaderPort {
             // The node is back. Reactivate its sessions if they are suspended, or an unapplied entry may suspend them.
             guard resetNodes.contains(node) || machine.suspendedNodes.contains(node) else { continue }
             resetNodes.removeAll { $0 == node }
-            pendingUps.append((node, gateways[index].incarnation))
+            reconnectedNodes.append((node, gateways[index].incarnation))
         }
     }
 }

@@ -20,7 +20,7 @@ extension QueueClient {
     @discardableResult
     public mutating func closeSession(_ session: SessionID) -> UInt64 {
         guard let index = open(session) else { return 0 }
-        settleNow(index)
+        encodeSettlements(index)
         let sequence = begin(index, size: 0)
         sessions[index].closeSequence = sequence
         encoder.close()
@@ -78,7 +78,7 @@ extension QueueClient {
     public mutating func attach(_ session: SessionID, consumer: UInt32, options: ConsumerOptions) -> UInt64 {
         guard let index = open(session) else { return 0 }
         precondition(consumer != 0 && sessions[index].consumer(consumer) == nil)
-        settleNow(index)
+        encodeSettlements(index)
         let sequence = begin(index, size: options.tag.utf8.count)
         sessions[index].insert(ClientConsumer(number: consumer, attachSequence: sequence))
         encoder.attach(consumer: consumer, options: options)
@@ -94,7 +94,7 @@ extension QueueClient {
         guard let index = open(session), let slot = sessions[index].consumer(consumer), consumer != 0,
             sessions[index].consumers[slot].detachSequence == 0
         else { return 0 }
-        settleNow(index)
+        encodeSettlements(index)
         if isInTurn && sessions[index].lastPublish > sessions[index].answered {
             _ = begin(index, size: 0)
             encoder.serve()
@@ -110,7 +110,7 @@ extension QueueClient {
     @discardableResult
     public mutating func setPrefetch(_ session: SessionID, consumer: UInt32, _ prefetch: UInt32) -> UInt64 {
         guard let index = open(session) else { return 0 }
-        settleNow(index)
+        encodeSettlements(index)
         let sequence = begin(index, size: 0)
         encoder.setPrefetch(consumer: consumer, prefetch)
         return sequence
@@ -120,7 +120,7 @@ extension QueueClient {
     /// `Lookahead`.
     public mutating func lookAhead(_ session: SessionID, consumer: UInt32, _ limit: UInt32) {
         guard let index = open(session), let slot = sessions[index].consumer(consumer) else { return }
-        settleNow(index)
+        encodeSettlements(index)
         _ = begin(index, size: 0)
         sessions[index].consumers[slot].lookahead = limit
         encoder.lookAhead(consumer: consumer, limit)
@@ -134,7 +134,7 @@ extension QueueClient {
         invariant(sessions[index].settling.count < QueueClient.settlementLimit, "buffered settlements are bounded")
         if sessions[index].settling.isEmpty { settlingSessions.append(session.number) }
         sessions[index].settling.add(consumer, numbers)
-        if sessions[index].settling.count >= QueueClient.settlementLimit { settleNow(index) }
+        if sessions[index].settling.count >= QueueClient.settlementLimit { encodeSettlements(index) }
     }
 
     /// Requeues the messages with these delivery numbers.
@@ -143,7 +143,7 @@ extension QueueClient {
         _ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ reason: ReturnReason
     ) -> UInt64 {
         guard let index = open(session) else { return 0 }
-        settleNow(index)
+        encodeSettlements(index)
         let sequence = begin(index, size: 0)
         encoder.return(consumer: consumer, numbers, reason)
         return sequence
@@ -155,7 +155,7 @@ extension QueueClient {
         until time: WallTime
     ) {
         guard let index = open(session) else { return }
-        settleNow(index)
+        encodeSettlements(index)
         _ = begin(index, size: 0)
         encoder.postpone(consumer: consumer, numbers, reason, until: time)
     }
@@ -173,7 +173,7 @@ extension QueueClient {
     @discardableResult
     public mutating func setCredit(_ session: SessionID, consumer: UInt32, limit: UInt64, drains: Bool) -> UInt64 {
         guard let index = open(session) else { return 0 }
-        settleNow(index)
+        encodeSettlements(index)
         let sequence = begin(index, size: 0)
         encoder.credit(consumer: consumer, limit: limit, drains: drains)
         return sequence
@@ -185,7 +185,7 @@ extension QueueClient {
         _ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>
     ) -> UInt64 {
         guard let index = open(session) else { return 0 }
-        settleNow(index)
+        encodeSettlements(index)
         let sequence = begin(index, size: 0)
         encoder.discard(consumer: consumer, numbers)
         return sequence
@@ -194,7 +194,7 @@ extension QueueClient {
     /// Tells the queue which dead letters its forwarding consumer cannot publish at present.
     public mutating func report(_ deadLetters: BlockedDeadLetters, of session: SessionID, consumer: UInt32) {
         guard let index = open(session) else { return }
-        settleNow(index)
+        encodeSettlements(index)
         _ = begin(index, size: 2 * CommandLimits.tag)
         encoder.blocked(consumer: consumer, deadLetters)
     }
@@ -215,7 +215,7 @@ extension QueueClient {
     @discardableResult
     public mutating func readFloor(_ session: SessionID) -> UInt64 {
         guard let index = open(session) else { return 0 }
-        settleNow(index)
+        encodeSettlements(index)
         let sequence = begin(index, size: 0)
         encoder.readFloor()
         return sequence
@@ -226,7 +226,7 @@ extension QueueClient {
     @discardableResult
     public mutating func get(_ session: SessionID, autoAck: Bool) -> UInt64 {
         guard let index = open(session) else { return 0 }
-        settleNow(index)
+        encodeSettlements(index)
         let sequence = begin(index, size: 0)
         encoder.get(autoAck: autoAck)
         return sequence
@@ -236,7 +236,7 @@ extension QueueClient {
     @discardableResult
     public mutating func takeMessage(_ session: SessionID) -> UInt64 {
         guard let index = open(session) else { return 0 }
-        settleNow(index)
+        encodeSettlements(index)
         let sequence = begin(index, size: 0)
         encoder.takeMessage()
         return sequence
@@ -246,7 +246,7 @@ extension QueueClient {
     @discardableResult
     public mutating func pause(_ session: SessionID, until time: WallTime) -> UInt64 {
         guard let index = open(session) else { return 0 }
-        settleNow(index)
+        encodeSettlements(index)
         let sequence = begin(index, size: 0)
         encoder.pause(until: time)
         return sequence
@@ -256,7 +256,7 @@ extension QueueClient {
     @discardableResult
     public mutating func edit(_ session: SessionID, _ edit: MessageEdit) -> UInt64 {
         guard let index = open(session) else { return 0 }
-        settleNow(index)
+        encodeSettlements(index)
         let sequence = begin(index, size: 0)
         encoder.edit(edit)
         return sequence
@@ -266,7 +266,7 @@ extension QueueClient {
     @discardableResult
     public mutating func cancelJob(_ session: SessionID, _ key: JobKey) -> UInt64 {
         guard let index = open(session) else { return 0 }
-        settleNow(index)
+        encodeSettlements(index)
         let sequence = begin(index, size: 0)
         encoder.cancelJob(key)
         return sequence
@@ -276,7 +276,7 @@ extension QueueClient {
     @discardableResult
     public mutating func perform(_ session: SessionID, _ action: BulkAction) -> UInt64 {
         guard let index = open(session) else { return 0 }
-        settleNow(index)
+        encodeSettlements(index)
         let sequence = begin(index, size: 0)
         encoder.perform(action)
         return sequence
@@ -285,7 +285,7 @@ extension QueueClient {
     /// Announces that a shovel or federation link starts or restarts publishing through the session.
     public mutating func begin(_ round: LinkRound, in session: SessionID) {
         guard let index = open(session) else { return }
-        settleNow(index)
+        encodeSettlements(index)
         _ = begin(index, size: 0)
         encoder.link(round)
     }
@@ -295,7 +295,7 @@ extension QueueClient {
     @discardableResult
     public mutating func peek(_ session: SessionID, skipped: UInt32, count: UInt32) -> UInt64 {
         guard let index = open(session) else { return 0 }
-        settleNow(index)
+        encodeSettlements(index)
         let sequence = begin(index, size: 0)
         encoder.peek(skipped: skipped, count: count)
         return sequence
@@ -305,7 +305,7 @@ extension QueueClient {
     @discardableResult
     public mutating func seal(_ session: SessionID, _ conditions: SealConditions) -> UInt64 {
         guard let index = open(session) else { return 0 }
-        settleNow(index)
+        encodeSettlements(index)
         let sequence = begin(index, size: 0)
         encoder.seal(conditions)
         return sequence
@@ -363,7 +363,7 @@ extension QueueClient {
         invariant(!sessions[index].isClosing, "no command follows a session's close")
         invariant(sessions[index].hasOrderedSequences, "answered commands are applied, and applied ones were issued")
         // Do not start a new batch right after a `TransactionPart`: its first message must follow in the same batch.
-        let maySeal = encoder.commandCount > encoder.countThroughShare
+        let maySeal = encoder.commandCount > encoder.countThroughTransactionPart
         if encoder.isFull || (encoder.byteCount + size > EntryHeader.sizeLimit && maySeal) { seal() }
         let number = sessions[index].number
         let sequence = sessions[index].lastSequence + 1
@@ -382,7 +382,7 @@ extension QueueClient {
     }
 
     /// Encodes a session's pending settlements as commands.
-    mutating func settleNow(_ index: Int) {
+    mutating func encodeSettlements(_ index: Int) {
         guard !sessions[index].settling.isEmpty else { return }
         var settling: [SettlementRange] = []
         swap(&settling, &sessions[index].settling)

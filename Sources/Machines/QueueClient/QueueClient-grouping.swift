@@ -9,7 +9,7 @@ extension QueueClient {
     public mutating func beginGroup(_ session: SessionID, commands: Int, bytes: Int) {
         guard let index = open(session) else { return }
         // Encode earlier acknowledgements first, because they are not among the commands to be stored atomically.
-        settleNow(index)
+        encodeSettlements(index)
         let size = bytes + QueueClient.overhead(ofCommands: commands)
         let fits =
             encoder.commandCount + commands <= EntryHeader.commandLimit
@@ -21,20 +21,20 @@ extension QueueClient {
     public mutating func announce(_ part: TransactionPart, in session: SessionID) {
         guard let index = open(session) else { return }
         _ = begin(index, size: 0)
-        encoder.share(part)
+        encoder.transactionPart(part)
     }
 
     /// Ends a series of commands that are stored atomically, and adds its buffered acknowledgements to their batch.
     public mutating func endGroup(_ session: SessionID) {
         guard let index = open(session) else { return }
-        settleNow(index)
+        encodeSettlements(index)
     }
 
     /// Turns the session's pending settlements into commands.
     /// - Returns: the sequence number of its last command; nil when every command is answered or the session is gone.
     public mutating func lastUnanswered(_ session: SessionID) -> UInt64? {
         guard let index = open(session) else { return nil }
-        settleNow(index)
+        encodeSettlements(index)
         return sessions[index].unanswered > 0 ? sessions[index].lastSequence : nil
     }
 
@@ -42,7 +42,7 @@ extension QueueClient {
     /// may defer a batch of only settlements, so this appends a `serve` command. Requires `orderedQueueCommands`.
     public mutating func expedite(_ session: SessionID) {
         guard let index = open(session) else { return }
-        settleNow(index)
+        encodeSettlements(index)
         guard sessions[index].unanswered > 0, sessions[index].lastSettlement == sessions[index].lastSequence else {
             return
         }

@@ -56,7 +56,7 @@ extension QueueClient {
         }
         switch phase {
         case .detached:
-            guard hasReasonToResume else { return }
+            guard needsHandshake else { return }
             resume(leader, into: &out)
             sendFlows(to: leader, into: &out)
             send(to: leader, budget: min(budget, QueueClient.eagerLimit), into: &out)
@@ -147,10 +147,10 @@ extension QueueClient {
         var budget = budget
         sendRetained(to: leader, budget: &budget, into: &out)
         guard budget > 0, nextToSend == nextBatchID, hasPending else { return }
-        // `settlingSessions` is emptied first, so that `settleNow` need not search it to remove each session.
+        // `settlingSessions` is emptied first, so that `encodeSettlements` need not search it to remove each session.
         var pending: [UInt64] = []
         swap(&pending, &settlingSessions)
-        for number in pending { if let index = find(number) { settleNow(index) } }
+        for number in pending { if let index = find(number) { encodeSettlements(index) } }
         pending.removeAll(keepingCapacity: true)
         swap(&pending, &settlingSessions)
         seal()

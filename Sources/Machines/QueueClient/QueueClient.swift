@@ -166,7 +166,7 @@ extension QueueClient {
         guard leader != nil, !isGone else { return false }
         if statuses.contains(where: { !$0.isSent }) { return true }
         switch phase {
-        case .detached: return hasReasonToResume
+        case .detached: return needsHandshake
         case .resuming:
             return !notices.flows.isEmpty || eagerBytes < QueueClient.eagerLimit && !holdsLargeBatch && hasSendable
         case .attached: return hasSendable || !notices.isEmpty
@@ -177,7 +177,7 @@ extension QueueClient {
     private var hasSendable: Bool { nextToSend < nextBatchID ? !isWindowFull : hasPending }
 
     /// Whether the client has sessions or commands, and therefore needs a handshake with the leader.
-    var hasReasonToResume: Bool { !sessions.isEmpty || !retained.isEmpty || !encoder.isEmpty }
+    var needsHandshake: Bool { !sessions.isEmpty || !retained.isEmpty || !encoder.isEmpty }
 
     /// The id of the batch under construction. It increases whenever a batch is closed.
     public var openBatch: UInt64 { nextBatchID }
@@ -188,7 +188,7 @@ extension QueueClient {
     public var isAttached: Bool { phase == .attached }
 
     /// Whether the client has sessions or commands, but no leader has answered its handshake.
-    public var awaitsLeader: Bool { !isAttached && hasReasonToResume }
+    public var awaitsLeader: Bool { !isAttached && needsHandshake }
 
     /// Whether the batch was sent since the last handshake with a leader, or did not need retransmission.
     public func isSent(batch: UInt64) -> Bool { phase != .detached && batch < nextToSend }

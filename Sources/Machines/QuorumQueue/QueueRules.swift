@@ -124,7 +124,7 @@ public struct QueueRules: Hashable, Sendable {
     /// the delivery limit is used up. A limit below 2 leaves no attempts for the search.
     var poisonThreshold: UInt8? { deliveryLimit.map { UInt8(clamping: $0 / 2 + 1) } }
 
-    func isSuspect(_ state: MessageState) -> Bool { poisonThreshold.map { state.losses >= $0 } ?? false }
+    func isPoisonCandidate(_ state: MessageState) -> Bool { poisonThreshold.map { state.losses >= $0 } ?? false }
 
     /// How long a consumer that holds a suspected poison message gets no other message, in milliseconds. Without this
     /// bound, a consumer that acknowledges in batches would wait for ever.

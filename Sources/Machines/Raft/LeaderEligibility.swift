@@ -11,7 +11,7 @@ package struct LeaderEligibility: Sendable {
     /// Lets a learner campaign after a forced recovery. If it wins, it steps down once the voters have its log.
     package var mayLeadAsLearner = false
     /// Whether the replica must not be a candidate in the next term; see `RestoredLog.mayHaveCampaigned`.
-    var isNextTermSpent = false
+    var mustSkipNextTerm = false
 
     var mayCampaign: Bool { isLogIntact || mayLeadDamaged }
     var canServeAtOnce: Bool { isLogIntact && !isReplaying }

@@ -45,7 +45,7 @@ struct Progress: Sendable {
     var counted = LogIndex.zero
     /// The last index that a restarted follower had acknowledged in this term; nil once it has replied again. If the
     /// follower now lacks that entry, its disk was rolled back or lost synced writes.
-    var promised: LogIndex?
+    var matchBeforeRestart: LogIndex?
     /// The next index to send, above `match` and the snapshot index. Entries below it may have been lost in transit.
     var next: LogIndex
     var state = ProgressState.probe
@@ -59,7 +59,7 @@ struct Progress: Sendable {
     /// The commit index last sent to the follower while pipelining. Every later append repeats it.
     var sentCommit = LogIndex.zero
     /// The latest round of ReadIndex heartbeats that the follower has acknowledged.
-    var echoed: UInt64 = 0
+    var acknowledgedReadRound: UInt64 = 0
     var isPaused = false
     /// The first entry whose sending is deferred, because the other followers suffice for a quorum.
     var deferredFrom: LogIndex?
@@ -83,7 +83,7 @@ struct Progress: Sendable {
     mutating func probe(base: LogIndex) {
         state = .probe
         isProbeInFlight = false
-        let acknowledged = max(match, promised ?? .zero)
+        let acknowledged = max(match, matchBeforeRestart ?? .zero)
         let position = acknowledged > .zero ? acknowledged.next : next
         if position <= base { isBehindBase = true }
         next = max(position, base.next)
@@ -101,14 +101,14 @@ struct Progress: Sendable {
     /// Suspends appends until the follower has a snapshot.
     mutating func awaitSnapshot(base: LogIndex) {
         probe(base: base)
-        next = max(match, promised ?? .zero, base).next
+        next = max(match, matchBeforeRestart ?? .zero, base).next
         state = .snapshot(pending: base)
     }
 
     /// Stops counting a restarted follower's acknowledgements until it repeats them.
-    mutating func restarted(isSameStore: Bool, base: LogIndex) {
-        let acknowledged = max(match, promised ?? .zero)
-        promised = isSameStore && acknowledged > .zero ? acknowledged : nil
+    mutating func restarted(isSameDirectory: Bool, base: LogIndex) {
+        let acknowledged = max(match, matchBeforeRestart ?? .zero)
+        matchBeforeRestart = isSameDirectory && acknowledged > .zero ? acknowledged : nil
         match = .zero
         counted = .zero
         mayLead = false
@@ -117,7 +117,7 @@ struct Progress: Sendable {
 
     /// Records an acknowledgement and removes the in-flight appends that it covers.
     mutating func acknowledge(through index: LogIndex, counts: Bool) {
-        promised = nil
+        matchBeforeRestart = nil
         match = max(match, index)
         if counts { counted = max(counted, index) }
         invariant(counted <= match, "only acknowledged entries count towards a commit")
@@ -126,7 +126,7 @@ struct Progress: Sendable {
 
     /// Records that the follower's disk lost the entries after `index`.
     mutating func forget(above index: LogIndex) {
-        promised = nil
+        matchBeforeRestart = nil
         match = min(match, index)
         counted = min(counted, index)
     }

@@ -144,7 +144,8 @@ extension RaftCore {
     mutating func becomeCandidate(isTransfer: Bool, into ready: inout RaftReady) {
         precondition(role != .leader, "a leader campaigns without stepping down")
         invariant(canCampaign, "only a replica that may vote and lead becomes a candidate")
-        enter(eligibility.isNextTermSpent && !planted(.reusesTerm) ? term.next.next : term.next, vote: id, into: &ready)
+        enter(
+            eligibility.mustSkipNextTerm && !planted(.reusesTerm) ? term.next.next : term.next, vote: id, into: &ready)
         setLeader(nil, into: &ready)
         votes = Ballot(term: term)
         isCandidacyOpen = true

@@ -60,9 +60,9 @@ extension RaftCore {
     /// Reports that `node` has restarted. The leader will probe at the last acknowledged index, which costs one round
     /// trip if the node's log is intact. Sends nothing; call `retransmit` for that.
     /// - Parameter isSameStore: false for a different data directory, to which earlier acknowledgements do not apply.
-    public mutating func peerRestarted(_ node: NodeID, isSameStore: Bool = true) {
+    public mutating func peerRestarted(_ node: NodeID, isSameDirectory: Bool = true) {
         guard let peer = peerPosition(node), !planted(.trustsRestarted) else { return }
-        peers[peer].restarted(isSameStore: isSameStore, base: log.baseIndex)
+        peers[peer].restarted(isSameDirectory: isSameDirectory, base: log.baseIndex)
     }
 
     /// Resends what `node` may have missed: a leader's next append, a candidate's vote request or a follower's
@@ -238,7 +238,8 @@ extension RaftCore {
 
     func awaitsReply(_ peer: Int) -> Bool {
         let progress = peers[peer]
-        let hasUnreadRound = progress.isVoter && readRound > confirmedRound && progress.echoed < readRound
+        let hasUnreadRound =
+            progress.isVoter && readRound > confirmedRound && progress.acknowledgedReadRound < readRound
         return progress.isProbeInFlight || !progress.inflight.isEmpty || hasUnreadRound
             || progress.pendingSnapshot != nil
     }
@@ -294,7 +295,7 @@ extension RaftCore {
         }
         guard role == .leader, reply.term == term, let peer = peerPosition(node) else { return }
         if reply.mayVote && reply.readContext <= readRound {
-            peers[peer].echoed = max(peers[peer].echoed, reply.readContext)
+            peers[peer].acknowledgedReadRound = max(peers[peer].acknowledgedReadRound, reply.readContext)
         }
         if reply.isAccepted {
             accepted(reply, from: peer, into: &ready)
@@ -330,11 +331,13 @@ extension RaftCore {
 
     private mutating func rejected(_ reply: AppendReply, from peer: Int, into ready: inout RaftReady) {
         if !reply.mayVote { peers[peer].forget(above: reply.hintIndex) }
-        if let promised = peers[peer].promised, peers[peer].isProbing, reply.index == peers[peer].next - 1 {
-            peers[peer].promised = nil
+        if let matchBeforeRestart = peers[peer].matchBeforeRestart, peers[peer].isProbing,
+            reply.index == peers[peer].next - 1
+        {
+            peers[peer].matchBeforeRestart = nil
             // The follower must still have what it acknowledged in this term: no other leader can have truncated it.
-            if reply.index <= promised {
-                ready.violations.append(.forgotAcknowledged(node: peers[peer].node, index: promised))
+            if reply.index <= matchBeforeRestart {
+                ready.violations.append(.forgotAcknowledged(node: peers[peer].node, index: matchBeforeRestart))
             }
         }
         let progress = peers[peer]

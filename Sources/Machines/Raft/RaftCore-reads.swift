@@ -41,7 +41,7 @@ extension RaftCore {
         guard role == .leader, readRound > confirmedRound else { return }
         precondition(readRound == confirmedRound + 1, "more than one read round is in flight")
         var count = ownPosition == nil ? 0 : 1
-        for peer in peers where peer.isVoter && peer.echoed >= readRound { count += 1 }
+        for peer in peers where peer.isVoter && peer.acknowledgedReadRound >= readRound { count += 1 }
         guard count >= configuration.quorum || planted(.readsWithoutEcho) else { return }
         confirmedRound = readRound
         var answered = 0

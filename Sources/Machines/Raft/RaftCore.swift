@@ -118,9 +118,9 @@ public struct RaftCore: Sendable {
         commit = restored.snapshotIndex
         verified = restored.snapshotIndex
         mayVote = restored.mayVote
-        eligibility = LeaderEligibility(isLogIntact: restored.mayLead && restored.isJoined)
-        eligibility.isNextTermSpent = restored.mayHaveCampaigned && restored.hardState.term > .zero
-        if !restored.mayVote || !restored.isJoined { markUnverified(after: restored.snapshotIndex) }
+        eligibility = LeaderEligibility(isLogIntact: restored.mayLead && restored.isLogVerified)
+        eligibility.mustSkipNextTerm = restored.mayHaveCampaigned && restored.hardState.term > .zero
+        if !restored.mayVote || !restored.isLogVerified { markUnverified(after: restored.snapshotIndex) }
     }
 
     /// The newest term seen.
@@ -360,7 +360,7 @@ extension RaftCore {
         precondition(newTerm > hardState.term)
         invariant(peers.isEmpty && reads.isEmpty, "a leadership ends before the term changes")
         hardState = HardState(term: newTerm, vote: vote)
-        eligibility.isNextTermSpent = false
+        eligibility.mustSkipNextTerm = false
         ready.hardState = hardState
         enteredIndex = ready.persist.map { $0.lowerBound - 1 } ?? log.lastIndex
         verified = commit

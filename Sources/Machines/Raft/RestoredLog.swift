@@ -43,7 +43,7 @@ public struct RestoredLog: Sendable {
     /// since the restart have confirmed its log up to `prevIndex`, and those acknowledgements count. It still votes,
     /// comparing candidates with its last recovered entry. That is safe: terms still ascend, and the transfer cannot
     /// have removed a committed entry, because no committed entry or later leader conflicts with one.
-    public var isJoined: Bool
+    public var isLogVerified: Bool
     /// False while entries are damaged. The replica follows and votes by their indices and terms, but cannot campaign.
     public var mayLead: Bool
     /// Whether an earlier process may have requested votes in the next term before it persisted that term. The request
@@ -54,7 +54,7 @@ public struct RestoredLog: Sendable {
     public init(
         hardState: HardState = HardState(), termRuns: [TermRun] = [], lastIndex: LogIndex = .zero,
         snapshotIndex: LogIndex = .zero, snapshotTerm: Term = .zero,
-        configurations: [IndexedConfiguration] = [], mayVote: Bool = true, isJoined: Bool = true,
+        configurations: [IndexedConfiguration] = [], mayVote: Bool = true, isLogVerified: Bool = true,
         mayLead: Bool = true
     ) {
         self.hardState = hardState
@@ -64,7 +64,7 @@ public struct RestoredLog: Sendable {
         self.snapshotTerm = snapshotTerm
         self.configurations = configurations
         self.mayVote = mayVote
-        self.isJoined = isJoined
+        self.isLogVerified = isLogVerified
         self.mayLead = mayLead
     }
 }

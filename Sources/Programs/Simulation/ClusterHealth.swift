@@ -90,7 +90,7 @@ struct ClusterHealth: SimulationComponent {
             && cluster.members(of: group).allSatisfy { member in
                 guard !excluded.contains(member) else { return true }
                 guard let state = process(member)?.state(of: group) else { return false }
-                return state.mayVote && state.isJoined && (state.isVoter || !voters.contains(member))
+                return state.mayVote && state.isLogVerified && (state.isVoter || !voters.contains(member))
             }
     }
 

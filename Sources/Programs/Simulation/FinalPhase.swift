@@ -198,7 +198,7 @@ struct FinalPhase: SimulationComponent {
         else { return false }
         return live.allSatisfy { process in
             let shard = process.shard(of: group)
-            guard let state = shard.replicaState(of: group), state.isVoter, state.mayVote, state.isJoined,
+            guard let state = shard.replicaState(of: group), state.isVoter, state.mayVote, state.isLogVerified,
                 shard.inspector.configurations(of: group).last?.descriptor == descriptor
             else { return false }
             return shard.inspector.damagedEntries(of: group).allSatisfy { index, term in

@@ -158,7 +158,7 @@ package final class Simulation {
         running[Int(node.rawValue) - 1] = process
         trace.note(node, "start", UInt64(recovered.incarnation.rawValue), UInt64(recovered.report.records))
         raftChecker.restored(process)
-        if let owner = process.shard.stores.nodeOfLocalStore, owner != node {
+        if let owner = process.shard.stores.localDirectoryOwner, owner != node {
             fail("store owner", "\(node) is refused its own disk, which is recorded as belonging to \(owner)")
         }
         process.start()

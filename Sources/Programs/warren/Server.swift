@@ -65,7 +65,7 @@ struct Server: Service {
     }
 
     private func run(
-        _ configuration: ServerConfiguration, discovery: PeerDiscovery?, reusing earlier: OpenedStore? = nil
+        _ configuration: ServerConfiguration, discovery: PeerDiscovery?, reusing earlier: OpenedDirectory? = nil
     ) async throws {
         var managementLogins = try configuration.managementLogins()
         let own = try configuration.ownNode()
@@ -75,10 +75,10 @@ struct Server: Service {
         var nodeConfiguration = try nodeConfiguration(own, among: configuration.nodes)
         nodeConfiguration.encryption = certificates.peers?.peerEncryption
         let store =
-            if let earlier { OpenedStore(earlier, configuration: nodeConfiguration) } else {
-                try OpenedStore(configuration: nodeConfiguration, logger: logger)
+            if let earlier { OpenedDirectory(earlier, configuration: nodeConfiguration) } else {
+                try OpenedDirectory(configuration: nodeConfiguration, logger: logger)
             }
-        if let alone, store.loneFounder == (try alone.ownNode().id) {
+        if let alone, store.soleInitialMember == (try alone.ownNode().id) {
             for warning in alone.warnings where !configuration.warnings.contains(warning) {
                 logger.warning("\(warning)")
             }
@@ -197,7 +197,7 @@ struct Server: Service {
         try await loop.flatSubmit { node.value.replication.handOver() }.get()
         try await loop.flatSubmit { node.value.broker.stop() }.get()
         try await loop.flatSubmit { node.value.broker.closeStreamFiles() }.get()
-        let close = try await loop.submit { node.value.replication.storeCloser }.get()
+        let close = try await loop.submit { node.value.replication.logCloser }.get()
         try await loop.flatSubmit { node.value.replication.stop() }.get()
         try await NIOThreadPool.singleton.runIfActive { close() }
     }
@@ -213,7 +213,7 @@ struct Server: Service {
             secrets: try configuration.peerSecrets())
         result.ownsProcess = true
         result.bindPort = configuration.peers.bindPort
-        result.mayHaveJoiners = endpoints.isEmpty && configuration.hasPeerSecret
+        result.mayHaveUnlistedPeers = endpoints.isEmpty && configuration.hasPeerSecret
         result.shard = configuration.shard
         result.shard.fit(failureTimeout: configuration.failureTimeout)
         result.log = configuration.storage.log
@@ -230,7 +230,8 @@ final class RunningNode {
 
     /// The initializer must run on the main event loop.
     init(
-        configuration: ServerConfiguration, own: ConfiguredNode, store: OpenedStore, certificates: ServerCertificates,
+        configuration: ServerConfiguration, own: ConfiguredNode, store: OpenedDirectory,
+        certificates: ServerCertificates,
         definitions: BootDefinitions?, loops: any EventLoopGroup, main: any EventLoop, workerLoops: [any EventLoop],
         logger: Logger,
         onListening: @escaping @Sendable () -> Void, onEnd: @escaping @Sendable (NodeExitReason) -> Void
@@ -239,14 +240,14 @@ final class RunningNode {
         replication = ReplicationNode(
             store: store, services: [QueueService.self, MQTTStoreService.self], eventLoop: main, otherLoops: others,
             workerLoops: workerLoops, logger: logger)
-        try configuration.checkMembership(founders: replication.shard.founders.count)
+        try configuration.checkMembership(initialMembers: replication.shard.initialMembers.count)
         let record = configuration.record(of: own, store: replication.shard.store)
         let first = configuration.firstUser
         let hash = PasswordHash(password: first.password, salt: .random(in: .min ... .max))
         let user = UserRecord(name: first.name, passwordHash: first.isLocked ? nil : hash, tags: first.tags.sorted())
-        let isDefaultUser = definitions?.founder == nil
+        let isDefaultUser = definitions?.initialUser == nil
         var defaults =
-            definitions?.founder
+            definitions?.initialUser
             ?? TopologyBootstrap(
                 vhost: first.virtualHost, user: user, configure: first.configure, write: first.write, read: first.read)
         if let limit = first.guestLimit, defaults.user.name == "guest",

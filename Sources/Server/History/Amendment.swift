@@ -66,7 +66,7 @@ struct Amendment {
             let previous = result.last?.readings ?? Readings()
             let previousEnd = result.last?.end ?? 0
             // Keep the existing gauges: reports lack the cluster's gauges, and a merged point already has later ones.
-            if subject == .cluster || previousEnd > point.end { point.readings.adoptLevels(of: previous) }
+            if subject == .cluster || previousEnd > point.end { point.readings.adoptGauges(of: previous) }
             if previousEnd >= point.end {
                 result[result.count - 1].readings.follow(by: point.readings)
             } else if subject == .cluster || subject.needsPoint(for: point.readings, after: previous) {

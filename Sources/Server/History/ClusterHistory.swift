@@ -69,7 +69,7 @@ package struct ClusterHistory: Sendable {
 
     /// Filters the ascending `times` to those for which a majority of the nodes have reported. At other times, the
     /// cluster may have been serving on the other side of a partition.
-    package func witnessed(_ times: [Int]) -> [Int] {
+    package func reportedByMajority(_ times: [Int]) -> [Int] {
         var margins: [Int: Int] = [:]
         for subject in nonQueues where subject.isNode {
             let points = self[subject].points
@@ -91,7 +91,7 @@ package struct ClusterHistory: Sendable {
         for entry in report.entries {
             var sum = open[entry.subject] ?? Report.Entry(entry.subject, Readings())
             sum.readings.follow(by: entry.readings)
-            sum.lostKey = entry.lostKey ?? sum.lostKey
+            sum.unroutableKey = entry.unroutableKey ?? sum.unroutableKey
             open[entry.subject] = sum
         }
         for mark in report.marks { addMark(mark) }
@@ -139,8 +139,8 @@ package struct ClusterHistory: Sendable {
             for mark in report.marks { addMark(mark) }
             for entry in report.entries {
                 noteDrops(entry, at: end)
-                guard let key = entry.lostKey, series[entry.subject] != nil else { continue }
-                change(entry.subject) { $0.lostKey = key }
+                guard let key = entry.unroutableKey, series[entry.subject] != nil else { continue }
+                change(entry.subject) { $0.unroutableKey = key }
             }
         }
     }
@@ -157,7 +157,7 @@ package struct ClusterHistory: Sendable {
         noteDrops(entry, at: time)
         change(entry.subject) { [allowance] series in
             series.append(Point(start: start, end: time, entry.readings), allowance: allowance)
-            series.lostKey = entry.lostKey ?? series.lostKey
+            series.unroutableKey = entry.unroutableKey ?? series.unroutableKey
         }
     }
 
@@ -260,9 +260,9 @@ package struct ClusterHistory: Sendable {
             }
             change(subject) { [allowance] own in
                 let later = own.points.filter { $0.end > theirs.end }
-                let key = own.lostKey
+                let key = own.unroutableKey
                 own = theirs
-                own.lostKey = key
+                own.unroutableKey = key
                 for point in later { own.append(point, allowance: allowance) }
                 if own.exceeds(allowance) { own.merge(allowance: allowance) }
             }

@@ -2,7 +2,7 @@
 package enum Measure: Int, CaseIterable, Sendable {
     case ready, unacknowledged, consumers
     case published, delivered, acknowledged, redelivered
-    case expired, rejected, beyondLimit, failedTooOften, purged
+    case expired, rejected, beyondLengthLimit, beyondDeliveryLimit, purged
     case elections
     case confirmed, returned
     /// Unroutable messages; for a queue, those that exceeded a length or delivery limit and were not dead-lettered.
@@ -25,7 +25,7 @@ package enum Measure: Int, CaseIterable, Sendable {
     static let confirmBuckets = Array(allCases[confirms100us.rawValue...confirmsSlower.rawValue])
 
     /// Whether the measure is a gauge. The others count the increase within an interval, and can be summed.
-    package var isLevel: Bool {
+    package var isGauge: Bool {
         switch self {
         case .ready, .unacknowledged, .consumers, .memoryUsed, .diskFree, .descriptors, .sockets: true
         default: false

@@ -21,13 +21,13 @@ extension [Point] {
         return times.map { time in
             while next < count, self[next].end <= time {
                 let number = self[next].readings[measure]
-                settled = measure.isLevel ? number : Swift.min(settled + number, Readings.largest)
+                settled = measure.isGauge ? number : Swift.min(settled + number, Readings.largest)
                 next += 1
             }
             guard next < count, self[next].start < time else { return settled }
             let point = self[next]
             let number = point.readings[measure]
-            if measure.isLevel { return number }
+            if measure.isGauge { return number }
             return settled + UInt64(Double(number) * Double(time - point.start) / Double(point.end - point.start))
         }
     }

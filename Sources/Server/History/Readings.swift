@@ -3,8 +3,8 @@ import Primitives
 /// A value for each measure, 0 by default.
 package struct Readings: Hashable, Sendable {
     private static let measures = Measure.allCases
-    private static let levels = measures.filter(\.isLevel)
-    private static let counts = measures.filter { !$0.isLevel }
+    private static let levels = measures.filter(\.isGauge)
+    private static let counts = measures.filter { !$0.isGauge }
     /// The cap on every value, so that sums cannot overflow whatever a peer reports.
     static let largest: UInt64 = 1 << 60
 
@@ -23,15 +23,15 @@ package struct Readings: Hashable, Sendable {
     /// Whether any counter is nonzero.
     package var hasCounts: Bool { Readings.counts.contains { self[$0] > 0 } }
 
-    func hasSameLevels(as other: Readings) -> Bool { Readings.levels.allSatisfy { self[$0] == other[$0] } }
+    func hasSameGauges(as other: Readings) -> Bool { Readings.levels.allSatisfy { self[$0] == other[$0] } }
 
     /// Merges in the following interval: adds its counters and adopts its gauges.
     package mutating func follow(by later: Readings) {
-        adoptLevels(of: later)
+        adoptGauges(of: later)
         for measure in Readings.counts { self[measure] += later[measure] }
     }
 
-    mutating func adoptLevels(of other: Readings) {
+    mutating func adoptGauges(of other: Readings) {
         for measure in Readings.levels { self[measure] = other[measure] }
     }
 

@@ -6,13 +6,13 @@ package struct Report: Sendable {
     package struct Entry: Hashable, Sendable {
         package var subject: Subject
         package var readings: Readings
-        /// See ``Series/lostKey``.
-        package var lostKey: String?
+        /// See ``Series/unroutableKey``.
+        package var unroutableKey: String?
 
-        package init(_ subject: Subject, _ readings: Readings, lostKey: String? = nil) {
+        package init(_ subject: Subject, _ readings: Readings, unroutableKey: String? = nil) {
             self.subject = subject
             self.readings = readings
-            self.lostKey = lostKey
+            self.unroutableKey = unroutableKey
         }
     }
 
@@ -30,8 +30,8 @@ package struct Report: Sendable {
         for entry in entries {
             entry.subject.encode(into: &writer)
             entry.readings.encode(into: &writer)
-            writer.write(UInt8(entry.lostKey == nil ? 0 : 1))
-            if let key = entry.lostKey { writer.writeLengthPrefixed(key) }
+            writer.write(UInt8(entry.unroutableKey == nil ? 0 : 1))
+            if let key = entry.unroutableKey { writer.writeLengthPrefixed(key) }
         }
         return writer.withUnsafeBytes { [UInt8]($0) }
     }
@@ -43,8 +43,8 @@ package struct Report: Sendable {
             while !reader.isAtEnd {
                 let subject = try Subject(decoding: &reader)
                 let readings = try Readings(decoding: &reader)
-                let lostKey = try reader.read(UInt8.self) == 0 ? nil : try reader.readString(limit: 1_024)
-                if let subject { report.entries.append(Entry(subject, readings, lostKey: lostKey)) }
+                let unroutableKey = try reader.read(UInt8.self) == 0 ? nil : try reader.readString(limit: 1_024)
+                if let subject { report.entries.append(Entry(subject, readings, unroutableKey: unroutableKey)) }
             }
             return report
         }

@@ -19,7 +19,7 @@ package struct Series: Sendable {
     /// The end time of the last point; 0 if the series is empty.
     private(set) var end = 0
     /// For an exchange, the routing key of a recent unroutable message.
-    package internal(set) var lostKey: String?
+    package internal(set) var unroutableKey: String?
 
     package init() {}
 
@@ -34,7 +34,7 @@ package struct Series: Sendable {
     }
 
     /// The memory use in bytes, including the series' dictionary entry.
-    var size: Int { 192 + packed.capacity + (lostKey?.utf8.count ?? 0) }
+    var size: Int { 192 + packed.capacity + (unroutableKey?.utf8.count ?? 0) }
 
     /// Oldest first.
     package var points: [Point] {
@@ -71,7 +71,7 @@ package struct Series: Sendable {
 
     /// Merges points by age, halving the resolution until they fit in 3/4 of `allowance` or it is at its coarsest.
     mutating func replace(with points: [Point], allowance: Int) {
-        let key = lostKey
+        let key = unroutableKey
         var points = points
         var coarseness = 1
         repeat {
@@ -79,7 +79,7 @@ package struct Series: Sendable {
             self = Series(points)
             coarseness *= 2
         } while packed.count > allowance * 3 / 4 && coarseness * ClusterHistory.interval <= ClusterHistory.span
-        lostKey = key
+        unroutableKey = key
     }
 
     func exceeds(_ allowance: Int) -> Bool { packed.count > allowance }

@@ -18,7 +18,7 @@ package enum Subject: Hashable, Sendable {
 
     /// Whether to record a point. A node always gets one, because a gap in its series means a missing report.
     func needsPoint(for readings: Readings, after previous: Readings) -> Bool {
-        isNode || readings.hasCounts || !readings.hasSameLevels(as: previous)
+        isNode || readings.hasCounts || !readings.hasSameGauges(as: previous)
     }
 
     func encode(into writer: inout ByteWriter) {

@@ -20,7 +20,7 @@ actor ChangeSerializer {
 
 /// A metadata command, and the state that must be unchanged for it to apply.
 struct ConditionalChange: Sendable {
-    var basis: TopologyBasis
+    var basis: TopologyPrecondition
     var command: TopologyCommand
 }
 

@@ -17,7 +17,7 @@ struct ManagementContext: RequestContext {
     /// Set by `RequestAuthentication`: throws 401 if the user was deleted or changed since the login.
     var confirmPrincipal: @Sendable () async throws -> Void = {}
     /// The request's part of the `BodyBudget`, set by `BodyAdmission`.
-    var bodyShare: BodyShare?
+    var bodyQuota: BodyQuota?
 
     init(source: ApplicationRequestContextSource) {
         coreContext = CoreRequestContextStorage(source: source)

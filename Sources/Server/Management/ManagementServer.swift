@@ -121,8 +121,8 @@ package struct ManagementServer: Sendable {
     /// - Throws: `Failure` for the first address that cannot be served; the others end with it.
     package func run() async throws {
         try await view.answerPeers()
-        let history = Task { [view] in try await view.keeper.run(view) }
-        let failovers = Task { [view] in try await view.keeper.trackFailovers(view) }
+        let history = Task { [view] in try await view.metricsHistory.run(view) }
+        let failovers = Task { [view] in try await view.metricsHistory.trackFailovers(view) }
         let watch = Task { [patterns] in try await patterns.run() }
         defer {
             history.cancel()

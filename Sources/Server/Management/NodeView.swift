@@ -17,7 +17,7 @@ package struct NodeView: Sendable {
     let lanes = ScanLanes()
     let queueIndex = MetadataCache { QueueIndex($0) }
     let logGroups = MetadataCache { ClusterHealth.logGroups(in: $0) }
-    let keeper: HistoryKeeper
+    let metricsHistory: MetricsHistoryKeeper
     let faults: ConfigurationFaults
     /// The settings with which the node started, without secrets.
     let settings: JSON
@@ -29,7 +29,7 @@ package struct NodeView: Sendable {
     ) {
         self.settings = settings
         self.faults = faults
-        keeper = HistoryKeeper(limit: historyMemory)
+        metricsHistory = MetricsHistoryKeeper(limit: historyMemory)
         self.broker = NIOLoopBound(broker, eventLoop: eventLoop)
         self.eventLoop = eventLoop
     }
@@ -176,7 +176,7 @@ extension NodeView {
             }
         } catch let refusal as Refusal {
             if namesPermission, case .forbidden = refusal { throw HTTPError(refusal) }
-            throw refusal.terse
+            throw refusal.shortError
         }
     }
 }

@@ -30,7 +30,7 @@ struct Overview {
             summary.unstarted_links = UnstartedLinks(in: topology, for: principal)
             summary.mqtt_stores = MQTTStoreHealth.all(broker, for: principal)
             details = Details(
-                default_queue_type: broker.loop?.defaultQueueType(in: "/")?.rawValue ?? "undefined",
+                default_queue_type: broker.loop?.declarer.defaultQueueType(in: "/")?.rawValue ?? "undefined",
                 cluster_tags: topology.clusterTags, node_tags: broker.nodeTags)
         }
 
@@ -234,7 +234,7 @@ struct TotalsRequest: NodeRequest {
                 messagesReady: held.ready, messagesUnacknowledged: held.unacknowledged, readyRate: held.readyRate,
                 unacknowledgedRate: held.unacknowledgedRate,
                 messages: MessageStatistic.ofClients.map { field in count(field.name) { field.count($0.traffic) } }
-                    + [count("drop_circle", \.traffic.circled)],
+                    + [count("drop_circle", \.traffic.droppedInCycle)],
                 churn: [
                     count("connection_created", \.churn.connectionsOpened),
                     count("connection_closed", \.churn.connectionsClosed),

@@ -3,12 +3,14 @@ package import QueueHost
 import Replication
 
 extension NodeBroker {
-    /// Reads part of a queue's messages for browsing, without waiting for its shard; see `QueueService.readPiece`.
-    package func readPiece(_ request: PieceRequest, of group: GroupID, _ answer: @escaping (PieceAnswer) -> Void) {
+    /// Reads part of a queue's messages for browsing, without waiting for its shard; see `QueueService.readScanChunk`.
+    package func readScanChunk(
+        _ request: ScanChunkRequest, of group: GroupID, _ answer: @escaping (ScanChunkAnswer) -> Void
+    ) {
         lastPieceTicket += 1
         let ticket = lastPieceTicket
-        pieceRequests[ticket] = answer
-        shard.workers.run(for: group) { $0.queues.readPiece(request, of: group, ticket: ticket, now: .now) }
+        scanChunkRequests[ticket] = answer
+        shard.workers.run(for: group) { $0.queues.readScanChunk(request, of: group, ticket: ticket, now: .now) }
         setNeedsFlush()
     }
 }

@@ -15,7 +15,7 @@ extension NodeBroker {
     ///   a moment ago, so it retries in the background instead.
     package func listen(_ listener: ListenerDescription) -> EventLoopFuture<Void> {
         let done = replication.eventLoop.makeSucceededVoidFuture()
-        guard let main = brokers?.main, !isOpen(listener) else { return done }
+        guard let main = gateways?.main, !isOpen(listener) else { return done }
         guard !isDrained else {
             // The node was drained while it started. `revive` opens the listeners.
             main.isShuttingDown = true
@@ -36,7 +36,7 @@ extension NodeBroker {
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
         replication.eventLoop.scheduleTask(in: NodeBroker.listeningRetry) {
             let node = bound.value
-            guard let main = node.brokers?.main, !node.isDrained, !main.isShuttingDown, !node.isOpen(listener) else {
+            guard let main = node.gateways?.main, !node.isDrained, !main.isShuttingDown, !node.isOpen(listener) else {
                 return
             }
             node.open(listener).whenFailure { _ in bound.value.retry(listener) }
@@ -46,7 +46,7 @@ extension NodeBroker {
     private func isOpen(_ listener: ListenerDescription) -> Bool { socket(of: listener) != nil }
 
     private func socket(of listener: ListenerDescription) -> Listener? {
-        brokers?.main.listeners.last { $0.configured == listener.address && $0.kind == listener.kind }
+        gateways?.main.listeners.last { $0.configured == listener.address && $0.kind == listener.kind }
     }
 
     /// Binds a listener's address. The wildcard address is bound for IPv4 and, if the machine has it, for IPv6.
@@ -59,23 +59,23 @@ extension NodeBroker {
             let ipv6 = ListenAddress(
                 host: address.host, port: bound.value.socket(of: listener)?.address.port ?? address.port)
             return bound.value.open(listener, at: ipv6).flatMapErrorThrowing { error in
-                bound.value.brokers?.main.logger.notice(
+                bound.value.gateways?.main.logger.notice(
                     "clients are served over IPv4 only: \(error)", metadata: ["address": "\(ipv6)"])
             }
         }
     }
 
     private func open(_ listener: ListenerDescription, at address: ListenAddress) -> EventLoopFuture<Void> {
-        guard let brokers else { return replication.eventLoop.makeSucceededVoidFuture() }
+        guard let gateways else { return replication.eventLoop.makeSucceededVoidFuture() }
         let loopHandles = self.loopHandles.map { handle in
             (handle: handle, outgoing: NIOLoopBoundBox.makeBoxSendingValue(WriteBuffer(), eventLoop: handle.eventLoop))
         }
         let balancer = balancer
-        let logger = brokers.main.logger
-        let count = brokers.connectionCount
-        let limit = brokers.main.configuration.connectionLimit
+        let logger = gateways.main.logger
+        let count = gateways.connectionCount
+        let limit = gateways.main.configuration.connectionLimit
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
-        return brokers.main.bind(listener, to: address, on: replication.eventLoop, loops: loops) { channel in
+        return gateways.main.bind(listener, to: address, on: replication.eventLoop, loops: loops) { channel in
             guard let (handle, outgoing) = loopHandles.first(where: { $0.handle.eventLoop === channel.eventLoop }),
                 let gateway = handle.gateway()
             else { throw ChannelError.eof }
@@ -89,7 +89,9 @@ extension NodeBroker {
             balancer.assigned(to: channel.eventLoop, until: channel.closeFuture)
         }.map { _ in
             // The node may have been drained while the address was being bound.
-            if let main = bound.value.brokers?.main, bound.value.isDrained, main.isShuttingDown { main.stopListening() }
+            if let main = bound.value.gateways?.main, bound.value.isDrained, main.isShuttingDown {
+                main.stopListening()
+            }
         }
     }
 
@@ -135,7 +137,7 @@ extension NodeBroker {
 
     /// Reopens the listeners if a drain has closed them.
     private func reopen() {
-        guard let main = brokers?.main, main.isShuttingDown, !isDrained else { return }
+        guard let main = gateways?.main, main.isShuttingDown, !isDrained else { return }
         // `isShuttingDown` must still be set here, so that `listen` retries an address that it cannot bind yet.
         onReady?()
         main.reopen()
@@ -159,7 +161,8 @@ extension NodeBroker {
     }
 
     private func awaitClients(until deadline: Instant, _ promise: EventLoopPromise<Void>) {
-        guard let brokers, brokers.main.isShuttingDown, !brokers.connectionCount.isZero, Instant.now < deadline else {
+        guard let gateways, gateways.main.isShuttingDown, !gateways.connectionCount.isZero, Instant.now < deadline
+        else {
             return promise.succeed()
         }
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)

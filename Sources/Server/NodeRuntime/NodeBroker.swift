@@ -17,12 +17,12 @@ package final class NodeBroker {
     private let streamFiles: StreamFileThread
     /// The callbacks of pending requests for queue images (backups), by request number.
     var imageRequests: [UInt64: (QueueImageAnswer) -> Void] = [:]
-    var pieceRequests: [UInt64: (PieceAnswer) -> Void] = [:]
+    var scanChunkRequests: [UInt64: (ScanChunkAnswer) -> Void] = [:]
     var lastPieceTicket: UInt64 = 0
     /// The gateway of the main event loop; nil only during initialization.
-    package var loop: GatewayLoop? { brokers?.main }
+    package var loop: GatewayLoop? { gateways?.main }
     package private(set) var wiring: NodeWiring!
-    var brokers: GatewayLoops? { wiring?.brokers }
+    var gateways: GatewayLoops? { wiring?.gateways }
     let loops: any EventLoopGroup
     let balancer: ConnectionBalancer
     /// All event loops with their gateways, the main one first.
@@ -73,12 +73,12 @@ package final class NodeBroker {
         var configuration = configuration
         configuration.eventVirtualHost = defaults.vhost
         let others = loops.makeIterator().filter { $0 !== main }
-        let brokers = GatewayLoops(
+        let gateways = GatewayLoops(
             node: self, configuration: configuration, main: EventLoopExecutor(main),
             others: others.map { EventLoopExecutor($0) }, logger: logger, seed: .random(in: .min ... .max), now: .now)
-        wiring = NodeWiring(self, brokers: brokers, record: record, defaults: defaults)
+        wiring = NodeWiring(self, gateways: gateways, record: record, defaults: defaults)
         wiring.announcer.onAnnounced = { [unowned self] in noteReadiness() }
-        loopHandles = zip([main] + others, brokers.accessors).map { LoopHandle(eventLoop: $0, gateway: $1) }
+        loopHandles = zip([main] + others, gateways.accessors).map { LoopHandle(eventLoop: $0, gateway: $1) }
     }
 
     /// Runs `body` with the shard that hosts a group. See `WorkerShards.withShard(of:_:)`.
@@ -139,7 +139,7 @@ extension NodeBroker: NodeDelegate {
     package func deliver(_ output: ShardOutput) {
         let queueOutput = output.shard == 0 ? queues.takeOutput() : output.workerQueues
         for (id, answer) in queueOutput.images { imageRequests.removeValue(forKey: id)?(answer) }
-        for (ticket, answer) in queueOutput.pieces { pieceRequests.removeValue(forKey: ticket)?(answer) }
+        for (ticket, answer) in queueOutput.scanChunks { scanChunkRequests.removeValue(forKey: ticket)?(answer) }
         if !queueOutput.streamJobs.isEmpty {
             streamFiles.run(queueOutput.streamJobs) { [weak self, number = output.shard] id, result in
                 self?.replication.shard.workers.run(on: number, now: .now) {

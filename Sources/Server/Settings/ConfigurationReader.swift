@@ -48,7 +48,7 @@ package struct ConfigurationReader {
     private static func mayBeUnresolved(_ setting: Setting) -> Bool {
         ServerConfiguration.optionalSection(of: setting.key) != nil || setting.key.hasPrefix("prometheus.")
             || setting.key.hasPrefix("shovel.") || setting.key == "node_tags.az"
-            || !ServerConfiguration.isTakenOver(setting.key)
+            || !ServerConfiguration.isSupportedRabbitMQKey(setting.key)
     }
 
     private func read(
@@ -97,7 +97,8 @@ package struct ConfigurationReader {
     private func resolved(
         _ setting: Setting, _ values: [String: Setting], expanding: [String]
     ) throws(ConfigurationError) -> Setting {
-        guard setting.value.contains("$("), ServerConfiguration.isTakenOver(Correction.key(meantBy: setting)) else {
+        guard setting.value.contains("$("), ServerConfiguration.isSupportedRabbitMQKey(Correction.key(meantBy: setting))
+        else {
             return setting
         }
         var result = setting

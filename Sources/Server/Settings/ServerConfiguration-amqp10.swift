@@ -35,7 +35,7 @@ extension ServerConfiguration {
         if let user = settings.last(where: { $0.key == ServerConfiguration.formerUserKey }) {
             if user.word == "none" || user.value.isEmpty {
                 broker.amqp10.anonymousUser = nil
-            } else if hasOrigins["anonymous_login_user"] == nil {
+            } else if keyOrigins["anonymous_login_user"] == nil {
                 broker.amqp10.anonymousUser = user.value
             }
         }

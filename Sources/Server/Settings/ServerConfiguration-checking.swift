@@ -98,7 +98,7 @@ extension ServerConfiguration {
                 problems.append(located(error.description))
             }
         }
-        if let origin = hasOrigins["default_user"], hasOrigins["default_pass"] == nil, firstUser.password == "guest" {
+        if let origin = keyOrigins["default_user"], keyOrigins["default_pass"] == nil, firstUser.password == "guest" {
             warnings.append("\(origin): default_user: the password is 'guest', because default_pass is not set")
         }
         if !log.console.isOn && log.filePath == nil {
@@ -113,7 +113,7 @@ extension ServerConfiguration {
     /// Prefixes a message with the origin (such as file and line) of the key that it begins with, if that key is set.
     package func located(_ complaint: String) -> ConfigurationError {
         let key = String(complaint.prefix { $0 != " " && $0 != ":" })
-        let origin = hasOrigins[key] ?? hasOrigins.filter { $0.key.hasPrefix(key + ".") }.min { $0.key < $1.key }?.value
+        let origin = keyOrigins[key] ?? keyOrigins.filter { $0.key.hasPrefix(key + ".") }.min { $0.key < $1.key }?.value
         return ConfigurationError(origin.map { "\($0): \(complaint)" } ?? complaint)
     }
 

@@ -88,7 +88,7 @@ extension ServerConfiguration {
         guard let discovery else { return }
         let required =
             [ServerConfiguration.hostNameKey] + (discovery.founders.isEmpty ? [ServerConfiguration.sizeKey] : [])
-        for key in required where hasOrigins[key] == nil {
+        for key in required where keyOrigins[key] == nil {
             problems.append(located("\(backend) = dns requires \(key)"))
         }
         if !hasPeerSecret {
@@ -121,7 +121,7 @@ extension ServerConfiguration {
             let pods = try StatefulSet(nodeName: discoveryName(on: machine), settings: settings)
             nodes = pods.nodes
             nodeName = pods.ownName
-            hasNumber = pods.own.id
+            ownNodeID = pods.own.id
         } catch {
             problems.append(located(error.description))
         }
@@ -131,7 +131,7 @@ extension ServerConfiguration {
     package mutating func adopt(_ record: DiscoveryRecord) {
         nodes = record.nodes
         nodeName = record.name
-        hasNumber = NodeID(record.number(of: record.name))
+        ownNodeID = NodeID(record.number(of: record.name))
     }
 }
 

@@ -33,7 +33,7 @@ extension ServerConfiguration {
     }
 
     /// Whether the key is a RabbitMQ key that Warren implements.
-    static func isTakenOver(_ key: String) -> Bool { parser(key) != nil && !isOwn(key) }
+    static func isSupportedRabbitMQKey(_ key: String) -> Bool { parser(key) != nil && !isOwn(key) }
 
     /// Whether the key is specific to Warren, so that its value need not follow RabbitMQ's syntax.
     private static func isOwn(_ key: String) -> Bool {
@@ -73,7 +73,7 @@ extension ServerConfiguration {
         staticShovels.recordReference(of: setting)
         // Prefix the parser's warnings with the setting's origin.
         for index in warnings.indices.dropFirst(count) { warnings[index] = "\(setting.origin): \(warnings[index])" }
-        hasOrigins[setting.key] = setting.origin
+        keyOrigins[setting.key] = setting.origin
     }
 
     private static func unknown(_ setting: Setting) -> ConfigurationError {

@@ -36,7 +36,7 @@ package struct Machine: Sendable {
 extension ServerConfiguration {
     static let nodePrefix = "cluster_formation.classic_config.nodes."
 
-    var hasNodeName: Bool { hasOrigins["node.name"] != nil }
+    var hasNodeName: Bool { keyOrigins["node.name"] != nil }
 
     static func nodeParser(_ key: String) -> Parser? {
         guard key.hasPrefix(nodePrefix) else { return nil }
@@ -66,7 +66,7 @@ extension ServerConfiguration {
 
     /// Returns this server's entry in the node list. Throws if no configured node has this node's name.
     package func ownNode() throws(ConfigurationError) -> ConfiguredNode {
-        guard let own = nodes.first(where: { hasNumber == nil ? $0.name == nodeName : $0.id == hasNumber }) else {
+        guard let own = nodes.first(where: { ownNodeID == nil ? $0.name == nodeName : $0.id == ownNodeID }) else {
             throw located("node.name = \(nodeName): no \(ServerConfiguration.nodePrefix)N has this name")
         }
         return own
@@ -80,7 +80,7 @@ extension ServerConfiguration {
                     + "\(GroupDescriptor.nodeLimit)")
         }
         nodes.sort { $0.id < $1.id }
-        guard hasNumber == nil else { return }
+        guard ownNodeID == nil else { return }
         let isNamed = hasNodeName || nodes.isEmpty || nodes.contains { $0.name == nodeName }
         let wanted = isNamed ? nodeName : machine.nodeName ?? ""
         let parts = wanted.split(separator: "@", maxSplits: 1).map { String($0) }
@@ -90,13 +90,13 @@ extension ServerConfiguration {
         }
         let candidates = nodes.filter { node in
             guard let name = parts.first else { return true }
-            return node.name == name && (parts.count < 2 || nodes.count == 1 || node.address.isAt(parts[1]))
+            return node.name == name && (parts.count < 2 || nodes.count == 1 || node.address.hasHost(parts[1]))
         }
         guard let first = candidates.first else {
             throw located("node.name = \(wanted): no \(ServerConfiguration.nodePrefix)N has this name")
         }
         let own = candidates.count == 1 ? first : try localNode(candidates, machine)
-        hasNumber = own.id
+        ownNodeID = own.id
         // The name appears in the log, so it must identify the node when the logs of several nodes are aggregated.
         let isAlone = nodes.count { $0.name == own.name } == 1
         if !hasNodeName || !isAlone { nodeName = isAlone ? own.name : "\(own.name)@\(own.address.host)" }
@@ -106,7 +106,7 @@ extension ServerConfiguration {
     private func localNode(
         _ candidates: [ConfiguredNode], _ machine: Machine
     ) throws(ConfigurationError) -> ConfiguredNode {
-        var found = candidates.filter { !machine.hostName.isEmpty && $0.address.isAt(machine.hostName) }
+        var found = candidates.filter { !machine.hostName.isEmpty && $0.address.hasHost(machine.hostName) }
         if found.isEmpty { found = candidates.filter { machine.isHere($0.address.host) } }
         if found.count == 1 { return found[0] }
         let lines = candidates.map { "nodes.\($0.id.rawValue) = \($0.name)@\($0.address)" }.joined(separator: ", ")

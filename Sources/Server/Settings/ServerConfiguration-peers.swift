@@ -97,10 +97,10 @@ extension ServerConfiguration {
     /// otherwise form a separate cluster, or run without its peers.
     ///
     /// - Parameter founders: the number of initial members of the stored cluster; 0 if it has not formed.
-    package func checkMembership(founders: Int) throws(ConfigurationError) {
+    package func checkMembership(initialMembers: Int) throws(ConfigurationError) {
         guard let problem = peers.unusableSettings else { return }
         let listsPeers = nodes.count > 1 || discovery != nil
-        if founders == 0 || (founders > 1 && !listsPeers) { throw problem }
+        if initialMembers == 0 || (initialMembers > 1 && !listsPeers) { throw problem }
     }
 }
 

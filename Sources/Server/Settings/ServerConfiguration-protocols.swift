@@ -213,7 +213,7 @@ extension ServerConfiguration {
         let webListeners = [\ClientListeners.webSTOMP, \.webAMQP, \.webMQTT]
         for web in webListeners where !settled[keyPath: web].tls.verifiesPeer {
             let key = settled[keyPath: web].tls.section + ".fail_if_no_peer_cert"
-            if hasOrigins[key] == nil { settled[keyPath: web].tls.requiresCertificate = false }
+            if keyOrigins[key] == nil { settled[keyPath: web].tls.requiresCertificate = false }
         }
         var problems: [String] = []
         for tcp in [\ClientListeners.stomp, \.stream, \.mqtt] {

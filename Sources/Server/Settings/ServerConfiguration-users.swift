@@ -22,7 +22,7 @@ extension ServerConfiguration {
         func refuse(_ setting: Setting, _ expected: String) {
             let problem = "\(setting.origin): \(setting.shown): expected \(expected)"
             // Earlier releases ignored the variable, so it must not prevent the start.
-            let origins = [setting.origin, hasOrigins["credential_validator.validation_backend"] ?? ""]
+            let origins = [setting.origin, keyOrigins["credential_validator.validation_backend"] ?? ""]
             guard origins.contains(where: { $0.hasPrefix("WARREN_") }) else {
                 return problems.append(ConfigurationError(problem))
             }

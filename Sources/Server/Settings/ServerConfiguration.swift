@@ -53,9 +53,9 @@ package struct ServerConfiguration: Sendable {
     /// `management.tcp` was given.
     var hasPlainManagement = false
     /// The origin of each key that was set.
-    var hasOrigins: [String: String] = [:]
+    var keyOrigins: [String: String] = [:]
     /// The ID of this server among `nodes`.
-    var hasNumber: NodeID?
+    var ownNodeID: NodeID?
     /// Timing and bounds of replication.
     package var shard = ShardConfiguration()
     /// One line for each setting that is ignored or may have an unexpected effect.
@@ -82,8 +82,8 @@ package struct ServerConfiguration: Sendable {
     /// so at most one processor counts per 128 MiB of the memory limit.
     package mutating func resolveThreads(processors: Int, memory: UInt64) {
         let usable = min(processors, Int(clamping: memoryLimit(of: memory) >> 27))
-        if hasOrigins["shards"] == nil { shard.shards = usable < 4 ? 1 : min(usable / 2, 16) }
-        if hasOrigins["event_loops"] == nil { broker.eventLoops = min(max(usable / 3, 1), 8) }
+        if keyOrigins["shards"] == nil { shard.shards = usable < 4 ? 1 : min(usable / 2, 16) }
+        if keyOrigins["event_loops"] == nil { broker.eventLoops = min(max(usable / 3, 1), 8) }
     }
 
     private func memoryLimit(of available: UInt64) -> UInt64 {

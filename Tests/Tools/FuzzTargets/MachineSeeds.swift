@@ -163,7 +163,7 @@ enum MachineSeeds {
     ]
 
     private static var sharedPieces: TopologyCommand {
-        var backlogs = [SpoolAppend.Backlog(spool: spool, offset: 5, pieces: [0, 1, 0])]
+        var backlogs = [SpoolAppend.Backlog(spool: spool, offset: 5, chunks: [0, 1, 0])]
         return .appendToSpools(SpoolAppend(taking: &backlogs, of: [Bytes("one"), Bytes("two")]))
     }
 

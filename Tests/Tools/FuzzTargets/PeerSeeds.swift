@@ -188,7 +188,7 @@ enum PeerSeeds {
     }
 
     private static var snapshot: [SnapshotMessage] {
-        let name = SnapshotName(index: LogIndex(9), term: Term(2))
+        let name = SnapshotID(index: LogIndex(9), term: Term(2))
         return [
             .offer(
                 SnapshotOffer(

@@ -96,7 +96,7 @@ enum PeerInput {
             cluster: ClusterID(high: 1, low: 2), kind: .data, secrets: [secret],
             listen: PeerAddress(host: "localhost", port: 1),
             nonce: Bytes([UInt8](repeating: UInt8(node), count: 32)))
-        parameters.found = StoreMark(incarnation: Incarnation(0), frame: 9)
+        parameters.found = StartupLogPosition(incarnation: Incarnation(0), frame: 9)
         return parameters
     }
 
@@ -124,7 +124,7 @@ enum PeerInput {
                     if case .authenticated = step.outcome { step = sides[to].accept(bootstrap: Bytes("hello")) }
                     if case .established(_, let bootstrap) = step.outcome {
                         established += 1
-                        _ = try? StoreReport(decoding: bootstrap)
+                        _ = try? DirectoryReport(decoding: bootstrap)
                     }
                     outputs[to] = encoded {
                         $0.write(outputs[to])
@@ -168,7 +168,7 @@ enum PeerInput {
             promiseRoundTrip(metadata, "a note", encode: { $0.encoded() }, decode: ReplicaMetadata.init)
             _ = metadata.configurations(base: LogIndex(5)) { _ in Term(1) }
         }
-        _ = try? StoreReport(decoding: bytes)
+        _ = try? DirectoryReport(decoding: bytes)
         _ = bytes.withUnsafeBytes { PeerPreamble.parse($0) }
     }
 }

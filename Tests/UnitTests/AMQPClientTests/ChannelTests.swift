@@ -22,8 +22,8 @@ import Testing
             channel.consume(
                 "q", options: ConsumeOptions(consumerTag: "c"), deliver: { self.messages.append(Message($0)) },
                 cancelled: { self.cancelled = true }, completion: { _ in })
-            #expect(try dialogue.heard().map(\.method) == [.basicConsume(BasicConsume(queue: "q", consumerTag: "c"))])
-            try dialogue.say(encoded(.basicConsumeOk(BasicConsumeOk(consumerTag: "c")), channel: 1))
+            #expect(try dialogue.written().map(\.method) == [.basicConsume(BasicConsume(queue: "q", consumerTag: "c"))])
+            try dialogue.send(encoded(.basicConsumeOk(BasicConsumeOk(consumerTag: "c")), channel: 1))
         }
     }
 
@@ -41,14 +41,14 @@ import Testing
         }
         _ = [UInt8(9)].withUnsafeBytes { channel.publish(route, body: $0) }
         channel.flush()
-        #expect(try dialogue.heard().compactMap(\.body) == [[9], [2], [1], [0]])
+        #expect(try dialogue.written().compactMap(\.body) == [[9], [2], [1], [0]])
     }
 
     @Test func publishesAreBatchedAndConfirmsArriveAsRanges() throws {
         let (dialogue, channel) = try Dialogue.open()
         channel.confirmSelect { _ in }
-        _ = try dialogue.heard()
-        try dialogue.say(encoded(.confirmSelectOk(ConfirmSelectOk()), channel: 1))
+        _ = try dialogue.written()
+        try dialogue.send(encoded(.confirmSelectOk(ConfirmSelectOk()), channel: 1))
         var confirmed: [ClosedRange<UInt64>] = []
         var refused: [ClosedRange<UInt64>] = []
         channel.onConfirm = { run, positive in
@@ -65,12 +65,12 @@ import Testing
         #expect(
             try methods(Array(written.readableBytesView), from: &offset)
                 == (1...6).map {
-                    Said(
+                    SentMethod(
                         channel: 1,
                         method: .basicPublish(BasicPublish(exchange: "x", routingKey: "k", mandatory: true)),
                         body: [$0])
                 })
-        try dialogue.say(
+        try dialogue.send(
             encoded(
                 .basicAck(BasicAck(deliveryTag: 2)), .basicNack(BasicNack(deliveryTag: 3)),
                 .basicAck(BasicAck(deliveryTag: 5, multiple: true)), channel: 1))
@@ -90,7 +90,7 @@ import Testing
         let body = UnsafeMutableRawBufferPointer.allocate(byteCount: AMQPChannel.maximumBodySize + 1, alignment: 1)
         defer { body.deallocate() }
         channel.publish(try PublishRoute(routingKey: "k"), body: UnsafeRawBufferPointer(body))
-        #expect(try dialogue.heard().isEmpty)
+        #expect(try dialogue.written().isEmpty)
     }
 
     @Test func aCallbackMayPublishAndAck() throws {
@@ -102,17 +102,17 @@ import Testing
                 channel.publish(route, body: delivery.body)
                 channel.ack(delivery.deliveryTag, multiple: true)
             }, completion: { _ in })
-        _ = try dialogue.heard()
-        try dialogue.say(
+        _ = try dialogue.written()
+        try dialogue.send(
             encoded(.basicConsumeOk(BasicConsumeOk(consumerTag: "c")), channel: 1)
                 + encoded(Self.deliver(1), body: [1], channel: 1) + encoded(Self.deliver(2), body: [2], channel: 1))
         let publish = Method.basicPublish(BasicPublish(exchange: "", routingKey: "echo"))
         #expect(
-            try dialogue.heard() == [
-                Said(channel: 1, method: publish, body: [1]),
-                Said(channel: 1, method: .basicAck(BasicAck(deliveryTag: 1, multiple: true))),
-                Said(channel: 1, method: publish, body: [2]),
-                Said(channel: 1, method: .basicAck(BasicAck(deliveryTag: 2, multiple: true))),
+            try dialogue.written() == [
+                SentMethod(channel: 1, method: publish, body: [1]),
+                SentMethod(channel: 1, method: .basicAck(BasicAck(deliveryTag: 1, multiple: true))),
+                SentMethod(channel: 1, method: publish, body: [2]),
+                SentMethod(channel: 1, method: .basicAck(BasicAck(deliveryTag: 2, multiple: true))),
             ])
     }
 
@@ -130,7 +130,7 @@ import Testing
                 Self.deliver(UInt64(index + 1)), properties: properties, body: body, channel: 1, frameMax: 8192)
         }
         for start in stride(from: 0, to: wire.count, by: chunkSize) {
-            try fixture.dialogue.say(Array(wire[start..<min(start + chunkSize, wire.count)]))
+            try fixture.dialogue.send(Array(wire[start..<min(start + chunkSize, wire.count)]))
         }
         #expect(fixture.messages.map { $0.body.toArray() } == bodies)
         #expect(fixture.messages.map(\.deliveryTag) == [1, 2, 3, 4])
@@ -143,17 +143,17 @@ import Testing
         let dialogue = fixture.dialogue
         var second: AMQPChannel?
         dialogue.connection.openChannel { second = try? $0.get() }
-        _ = try dialogue.heard()
-        try dialogue.say(encoded(.channelOpenOk(ChannelOpenOk()), channel: 2))
+        _ = try dialogue.written()
+        try dialogue.send(encoded(.channelOpenOk(ChannelOpenOk()), channel: 2))
         var others: [[UInt8]] = []
         second?.consume(
             "q", options: ConsumeOptions(consumerTag: "c"), deliver: { others.append(Array($0.body)) },
             completion: { _ in })
-        _ = try dialogue.heard()
-        try dialogue.say(encoded(.basicConsumeOk(BasicConsumeOk(consumerTag: "c")), channel: 2))
+        _ = try dialogue.written()
+        try dialogue.send(encoded(.basicConsumeOk(BasicConsumeOk(consumerTag: "c")), channel: 2))
         let first = encoded(Self.deliver(1), body: [1], channel: 1)
         let methodLength = encoded(Self.deliver(1), channel: 1).count
-        try dialogue.say(
+        try dialogue.send(
             Array(first[..<methodLength]) + encoded(Self.deliver(1), body: [2], channel: 2)
                 + Array(first[methodLength...]))
         #expect(fixture.messages.map { $0.body.toArray() } == [[1]] && others == [[2]])
@@ -164,7 +164,7 @@ import Testing
         var ended: ClientError?
         dialogue.connection.onClose = { ended = $0 }
         channel.consume("q", options: ConsumeOptions(consumerTag: "c"), deliver: { _ in }, completion: { _ in })
-        try dialogue.say(encoded(Self.deliver(1), body: [UInt8](repeating: 0, count: 11), channel: 1))
+        try dialogue.send(encoded(Self.deliver(1), body: [UInt8](repeating: 0, count: 11), channel: 1))
         guard case .protocolViolation(let error) = ended else {
             Issue.record("\(String(describing: ended))")
             return
@@ -180,12 +180,12 @@ import Testing
                 "\(reason.replyCode) \(message.exchange) \(message.routingKey) \(String(decoding: message.body))")
         }
         let back = BasicReturn(replyCode: 312, replyText: "NO_ROUTE", exchange: "x", routingKey: "k")
-        try fixture.dialogue.say(encoded(.basicReturn(back), body: Array("hi".utf8), channel: 1))
+        try fixture.dialogue.send(encoded(.basicReturn(back), body: Array("hi".utf8), channel: 1))
         #expect(returned == ["312 x k hi"])
-        try fixture.dialogue.say(encoded(.basicCancel(BasicCancel(consumerTag: "c")), channel: 1))
+        try fixture.dialogue.send(encoded(.basicCancel(BasicCancel(consumerTag: "c")), channel: 1))
         #expect(fixture.cancelled)
-        #expect(try fixture.dialogue.heard().map(\.method) == [.basicCancelOk(BasicCancelOk(consumerTag: "c"))])
-        try fixture.dialogue.say(encoded(Self.deliver(1), body: [1], channel: 1))
+        #expect(try fixture.dialogue.written().map(\.method) == [.basicCancelOk(BasicCancelOk(consumerTag: "c"))])
+        try fixture.dialogue.send(encoded(Self.deliver(1), body: [1], channel: 1))
         #expect(fixture.messages.isEmpty)
     }
 
@@ -194,12 +194,12 @@ import Testing
         var ended: ClientError?
         channel.onClose = { ended = $0 }
         let close = ChannelClose(replyCode: 404, replyText: "NOT_FOUND - x", classID: 60, methodID: 40)
-        try dialogue.say(encoded(.channelClose(close), channel: 1))
+        try dialogue.send(encoded(.channelClose(close), channel: 1))
         #expect(ended == .channelClosed(CloseReason(code: 404, text: "NOT_FOUND - x", method: BasicPublish.id)))
-        #expect(try dialogue.heard().map(\.method.id) == [ChannelCloseOk.id])
+        #expect(try dialogue.written().map(\.method.id) == [ChannelCloseOk.id])
         let route = try PublishRoute(routingKey: "k")
         #expect([1].withUnsafeBytes { channel.publish(route, body: $0) } == 0)
-        #expect(try dialogue.heard().isEmpty)
+        #expect(try dialogue.written().isEmpty)
         #expect(dialogue.connection.isOpen)
     }
 

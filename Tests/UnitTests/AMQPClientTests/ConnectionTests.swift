@@ -15,7 +15,7 @@ import Testing
         // The handshake counts as traffic in the first tick. One second without output follows.
         dialogue.loop.advanceTime(by: .milliseconds(1_500))
         #expect(try dialogue.octets() == FrameFormat.heartbeat)
-        try dialogue.say(FrameFormat.heartbeat)
+        try dialogue.send(FrameFormat.heartbeat)
         dialogue.loop.advanceTime(by: .milliseconds(4_000))
         #expect(ended == nil)
         dialogue.loop.advanceTime(by: .milliseconds(500))
@@ -28,16 +28,16 @@ import Testing
         channel.onClose = { log.append("channel \($0)") }
         dialogue.connection.onClose = { log.append("connection \($0)") }
         channel.confirmSelect { log.append("call \($0)") }
-        _ = try dialogue.heard()
+        _ = try dialogue.written()
         let close = ConnectionClose(replyCode: 320, replyText: "bye", classID: 0, methodID: 0)
-        try dialogue.say(encoded(.connectionClose(close), channel: 0))
+        try dialogue.send(encoded(.connectionClose(close), channel: 0))
         let reason = ClientError.connectionClosed(CloseReason(code: 320, text: "bye"))
         #expect(
             log == ["call failure(\(String(reflecting: reason)))", "channel \(reason)", "connection \(reason)"]
                 || log == [
                     "call \(Result<Void, ClientError>.failure(reason))", "channel \(reason)", "connection \(reason)",
                 ])
-        #expect(try dialogue.heard() == [Said(channel: 0, method: .connectionCloseOk(ConnectionCloseOk()))])
+        #expect(try dialogue.written() == [SentMethod(channel: 0, method: .connectionCloseOk(ConnectionCloseOk()))])
         var late: ClientError?
         dialogue.connection.openChannel { if case .failure(let error) = $0 { late = error } }
         #expect(late == reason)
@@ -49,10 +49,10 @@ import Testing
         var channelEnd: ClientError?
         channel.onClose = { channelEnd = $0 }
         dialogue.connection.close { closed = true }
-        let said = try dialogue.heard()
+        let said = try dialogue.written()
         #expect(said.count == 1 && said.first?.method.id == ConnectionClose.id)
         #expect(!closed)
-        try dialogue.say(encoded(.connectionCloseOk(ConnectionCloseOk()), channel: 0))
+        try dialogue.send(encoded(.connectionCloseOk(ConnectionCloseOk()), channel: 0))
         #expect(closed && channelEnd == .closed && !dialogue.channel.isActive)
     }
 
@@ -92,13 +92,13 @@ import Testing
         let (dialogue, _) = try Dialogue.open()
         var ended: ClientError?
         dialogue.connection.onClose = { ended = $0 }
-        try dialogue.say(bytes)
+        try dialogue.send(bytes)
         guard case .protocolViolation(let error) = ended else {
             Issue.record("\(String(describing: ended))")
             return
         }
         #expect(error.code == code)
-        let said = try dialogue.heard()
+        let said = try dialogue.written()
         #expect(said.first?.method == .connectionClose(error.connectionClose))
     }
 
@@ -106,7 +106,7 @@ import Testing
         let (dialogue, channel) = try Dialogue.open()
         var blocked: [String?] = []
         dialogue.connection.onBlocked = { blocked.append($0) }
-        try dialogue.say(
+        try dialogue.send(
             encoded(
                 .connectionBlocked(ConnectionBlocked(reason: "disk")), .connectionUnblocked(ConnectionUnblocked()),
                 channel: 0))
@@ -114,32 +114,32 @@ import Testing
 
         var closed = false
         channel.close { if case .success = $0 { closed = true } }
-        #expect(try dialogue.heard().map(\.method.id) == [ChannelClose.id])
+        #expect(try dialogue.written().map(\.method.id) == [ChannelClose.id])
         #expect(!channel.isOpen)
-        try dialogue.say(encoded(.channelCloseOk(ChannelCloseOk()), channel: 1))
+        try dialogue.send(encoded(.channelCloseOk(ChannelCloseOk()), channel: 1))
         #expect(closed)
         dialogue.connection.openChannel { _ in }
-        #expect(try dialogue.heard() == [Said(channel: 1, method: .channelOpen(ChannelOpen()))])
+        #expect(try dialogue.written() == [SentMethod(channel: 1, method: .channelOpen(ChannelOpen()))])
     }
 
     @Test func simultaneousChannelClosesAreBothCompleted() throws {
         let (dialogue, channel) = try Dialogue.open()
         var result: Result<Void, ClientError>?
         channel.close { result = $0 }
-        _ = try dialogue.heard()
+        _ = try dialogue.written()
         let close = ChannelClose(replyCode: 404, replyText: "gone", classID: 60, methodID: 40)
-        try dialogue.say(encoded(.channelClose(close), channel: 1))
+        try dialogue.send(encoded(.channelClose(close), channel: 1))
         guard case .failure(.channelClosed(let reason)) = result else {
             Issue.record("\(String(describing: result))")
             return
         }
         #expect(reason == CloseReason(code: 404, text: "gone", method: BasicPublish.id))
-        #expect(try dialogue.heard().map(\.method.id) == [ChannelCloseOk.id])
+        #expect(try dialogue.written().map(\.method.id) == [ChannelCloseOk.id])
         // The number is not free until our own close is answered.
         dialogue.connection.openChannel { _ in }
-        #expect(try dialogue.heard() == [Said(channel: 2, method: .channelOpen(ChannelOpen()))])
-        try dialogue.say(encoded(.channelCloseOk(ChannelCloseOk()), channel: 1))
+        #expect(try dialogue.written() == [SentMethod(channel: 2, method: .channelOpen(ChannelOpen()))])
+        try dialogue.send(encoded(.channelCloseOk(ChannelCloseOk()), channel: 1))
         dialogue.connection.openChannel { _ in }
-        #expect(try dialogue.heard() == [Said(channel: 1, method: .channelOpen(ChannelOpen()))])
+        #expect(try dialogue.written() == [SentMethod(channel: 1, method: .channelOpen(ChannelOpen()))])
     }
 }

@@ -13,22 +13,22 @@ struct OwnedFrame: Equatable {
 }
 
 /// One method with its channel, and the body when content followed.
-struct Said: Equatable {
+struct SentMethod: Equatable {
     var channel: UInt16
     var method: Method
     var body: [UInt8]?
 }
 
 /// Decodes the methods that a peer has sent. Heartbeats become nil.
-func methods(_ bytes: [UInt8], from offset: inout Int) throws -> [Said?] {
+func methods(_ bytes: [UInt8], from offset: inout Int) throws -> [SentMethod?] {
     let parser = FrameParser(maximumFrameSize: 131_072)
-    var found: [Said?] = []
+    var found: [SentMethod?] = []
     try bytes.withUnsafeBytes { buffer throws in
         while let frame = try parser.next(buffer, at: &offset) {
             let payload = UnsafeRawBufferPointer(rebasing: buffer[frame.payload])
             switch frame.type {
             case .heartbeat: found.append(nil)
-            case .method: found.append(Said(channel: frame.channel, method: try Method(payload: payload)))
+            case .method: found.append(SentMethod(channel: frame.channel, method: try Method(payload: payload)))
             case .header: found[found.count - 1]?.body = []
             case .body: found[found.count - 1]?.body?.append(contentsOf: payload)
             }
@@ -80,8 +80,8 @@ final class Dialogue {
         try dialogue.negotiate()
         var channel: AMQPChannel?
         dialogue.connection.openChannel { channel = try? $0.get() }
-        #expect(try dialogue.heard() == [Said(channel: 1, method: .channelOpen(ChannelOpen()))])
-        try dialogue.say(encoded(.channelOpenOk(ChannelOpenOk()), channel: 1))
+        #expect(try dialogue.written() == [SentMethod(channel: 1, method: .channelOpen(ChannelOpen()))])
+        try dialogue.send(encoded(.channelOpenOk(ChannelOpenOk()), channel: 1))
         return (dialogue, try #require(channel))
     }
 
@@ -90,17 +90,17 @@ final class Dialogue {
 
     func negotiate(heartbeat: UInt16 = 60) throws {
         #expect(try octets() == ProtocolHeader.octets)
-        try say(encoded(Self.start, channel: 0))
-        _ = try heard()
+        try send(encoded(Self.start, channel: 0))
+        _ = try written()
         let tune = ConnectionTune(channelMax: 2047, frameMax: 131_072, heartbeat: heartbeat)
-        try say(encoded(.connectionTune(tune), channel: 0))
-        _ = try heard()
-        try say(encoded(.connectionOpenOk(ConnectionOpenOk()), channel: 0))
+        try send(encoded(.connectionTune(tune), channel: 0))
+        _ = try written()
+        try send(encoded(.connectionOpenOk(ConnectionOpenOk()), channel: 0))
         #expect(connection.isOpen)
     }
 
     /// Delivers the server's bytes to the client in one read.
-    func say(_ bytes: [UInt8]) throws { try channel.writeInbound(ByteBuffer(bytes: bytes)) }
+    func send(_ bytes: [UInt8]) throws { try channel.writeInbound(ByteBuffer(bytes: bytes)) }
 
     /// The bytes that the client has written since the last read.
     func octets() throws -> [UInt8] {
@@ -113,7 +113,7 @@ final class Dialogue {
     }
 
     /// The methods that the client has written since the last read, without heartbeats.
-    func heard() throws -> [Said] {
+    func written() throws -> [SentMethod] {
         var offset = 0
         let bytes = try octets()
         let found = try methods(bytes, from: &offset)

@@ -47,15 +47,15 @@ import Testing
         let channel = try await connection.openChannel()
         let route = try PublishRoute(routingKey: "q")
         try await channel.confirmSelect()
-        await server.hear(through: ConfirmSelect.id)
+        await server.read(through: ConfirmSelect.id)
         #expect(ScriptedServer.body.withUnsafeBytes { channel.publish(route, body: $0) } == 0)
         channel.ack(1)
         channel.nack(2)
         channel.reject(3, requeue: false)
         channel.flush()
         connection.flush()
-        let heard = await server.hear(through: BasicReject.id)
-        #expect(heard.map(\.id) == [BasicPublish.id, BasicAck.id, BasicNack.id, BasicReject.id])
+        let written = await server.read(through: BasicReject.id)
+        #expect(written.map(\.id) == [BasicPublish.id, BasicAck.id, BasicNack.id, BasicReject.id])
         #expect(try await channel.purgeQueue("q") == 1)
         connection.abort()
         await #expect(throws: ClientError.closed) { try await channel.get("q") }
@@ -70,8 +70,8 @@ import Testing
         try await channel.txSelect()
         try await channel.txRollback()
         try await channel.txCommit()
-        let heard = await server.hear(through: TxCommit.id)
-        #expect(heard.map(\.id) == [ChannelOpen.id, TxSelect.id, TxRollback.id, TxCommit.id])
+        let written = await server.read(through: TxCommit.id)
+        #expect(written.map(\.id) == [ChannelOpen.id, TxSelect.id, TxRollback.id, TxCommit.id])
         await connection.close()
         await server.stop()
     }
@@ -89,12 +89,12 @@ import Testing
         #expect(try await first.next() == nil)
 
         var second = try await channel.messages(from: "q", options: options).makeAsyncIterator()
-        server.say(.basicCancel(BasicCancel(consumerTag: "c", noWait: true)))
+        server.send(.basicCancel(BasicCancel(consumerTag: "c", noWait: true)))
         await #expect(throws: ClientError.consumerCancelled) { try await second.next() }
 
-        await server.hear(through: BasicCancel.id)
+        await server.read(through: BasicCancel.id)
         _ = try await channel.messages(from: "q", options: ConsumeOptions(consumerTag: "dropped"))
-        #expect(await server.hear(through: BasicCancel.id).last == .basicCancel(BasicCancel(consumerTag: "dropped")))
+        #expect(await server.read(through: BasicCancel.id).last == .basicCancel(BasicCancel(consumerTag: "dropped")))
         await connection.close()
         await server.stop()
     }
@@ -113,7 +113,7 @@ import Testing
         try await readOneOfThree()
         for tag in 2...3 as ClosedRange<UInt64> {
             let nack = BasicNack(deliveryTag: tag, multiple: false, requeue: true)
-            #expect(await server.hear(through: BasicNack.id).last == .basicNack(nack))
+            #expect(await server.read(through: BasicNack.id).last == .basicNack(nack))
         }
         await connection.close()
         await server.stop()

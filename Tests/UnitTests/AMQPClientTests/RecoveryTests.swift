@@ -29,7 +29,7 @@ import Testing
         /// Disconnects the client from the first server, and returns the events until it has reconnected.
         @discardableResult
         func failOver() async -> [RecoveringConnection.Event] {
-            await first.cut()
+            await first.disconnectClients()
             var seen: [RecoveringConnection.Event] = []
             for await event in events {
                 seen.append(event)
@@ -84,7 +84,7 @@ import Testing
             .basicConsume(BasicConsume(queue: queue, consumerTag: kept)), .basicQos(BasicQos(prefetchCount: 7)),
             .basicGet(BasicGet(queue: queue)),
         ]
-        #expect(await setup.second.hear(through: BasicGet.id) == expected)
+        #expect(await setup.second.read(through: BasicGet.id) == expected)
         #expect(queue.hasPrefix("client.gen-"))
         await setup.end()
     }
@@ -95,7 +95,7 @@ import Testing
         try await setup.channel.confirmSelect()
         await setup.channel.onLoop { $0.onConfirm = { feed.yield("\($0) \($1)") } }
         let unanswered = Task { try await setup.channel.publishConfirmed(route, body: ScriptedServer.body) }
-        await setup.first.hear(through: BasicPublish.id)
+        await setup.first.read(through: BasicPublish.id)
         await setup.failOver()
         let error = await #expect(throws: ClientError.self) { try await unanswered.value }
         if case .interrupted(.connectionLost) = error {} else { Issue.record("\(String(describing: error))") }
@@ -117,12 +117,12 @@ import Testing
         let new = try #require(try await messages.next()).deliveryTag
         #expect((old, new) == (1, 2))
 
-        await setup.second.hear(through: BasicPublish.id)
+        await setup.second.read(through: BasicPublish.id)
         setup.channel.ack(old, multiple: true)
         setup.channel.nack(old)
         setup.channel.reject(old, requeue: false)
         setup.channel.ack(new)
-        #expect(await setup.second.hear(through: BasicAck.id) == [.basicAck(BasicAck(deliveryTag: 1))])
+        #expect(await setup.second.read(through: BasicAck.id) == [.basicAck(BasicAck(deliveryTag: 1))])
         await setup.end()
         #expect(try await messages.next() == nil)
     }
@@ -155,8 +155,8 @@ import Testing
     @Test func callThatCausedAConnectionCloseGetsTheServersError() async throws {
         let setup = try await Setup(first: { $0.id == ExchangeDeclare.id ? [] : nil })
         let call = Task { try await setup.channel.declareExchange("x", type: "unknown") }
-        await setup.first.hear(through: ExchangeDeclare.id)
-        setup.first.say(.connectionClose(AMQPError(.commandInvalid, "no").connectionClose), channel: 0)
+        await setup.first.read(through: ExchangeDeclare.id)
+        setup.first.send(.connectionClose(AMQPError(.commandInvalid, "no").connectionClose), channel: 0)
         await #expect(throws: ClientError.connectionClosed(CloseReason(code: 503, text: "COMMAND_INVALID - no"))) {
             try await call.value
         }
@@ -186,7 +186,7 @@ import Testing
         let (events, feed) = AsyncStream.makeStream(of: RecoveringConnection.Event.self)
         let connection = try await RecoveringConnection.connect(to: [address]) { feed.yield($0) }
         isDown.value.store(true, ordering: .relaxed)
-        await server.cut()
+        await server.disconnectClients()
         _ = await events.first { $0 != .connected(address) }
         await #expect(throws: ClientError.timedOut("a connection")) { try await connection.openChannel() }
         await connection.close()

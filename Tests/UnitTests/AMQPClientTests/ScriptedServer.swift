@@ -41,7 +41,7 @@ final class ScriptedServer: Sendable {
 
     /// The channel methods that clients have sent since the last call, up to and including `last`.
     @discardableResult
-    func hear(through last: MethodID) async -> [Method] {
+    func read(through last: MethodID) async -> [Method] {
         var methods: [Method] = []
         for await method in receivedMethods {
             methods.append(method)
@@ -51,19 +51,19 @@ final class ScriptedServer: Sendable {
     }
 
     /// Sends a method to the most recently connected client.
-    func say(_ method: Method, channel: UInt16 = 1) {
+    func send(_ method: Method, channel: UInt16 = 1) {
         clients.all.withLock { $0.last }?.writeAndFlush(
             ByteBuffer(bytes: encoded(method, channel: channel)), promise: nil)
     }
 
     /// Closes the clients' sockets without a close handshake.
-    func cut() async {
+    func disconnectClients() async {
         for client in clients.all.withLock({ $0 }) { try? await client.close() }
     }
 
     func stop() async {
         try? await channel.close()
-        await cut()
+        await disconnectClients()
     }
 }
 
@@ -99,7 +99,7 @@ private final class ScriptedSession: ChannelInboundHandler {
             }
             input.removeFirst(8)
             sawHeader = true
-            say(encoded(Dialogue.start, channel: 0), context)
+            send(encoded(Dialogue.start, channel: 0), context)
         }
         var offset = 0
         guard let sent = try? methods(input, from: &offset), isComplete(sent) else { return }
@@ -109,14 +109,14 @@ private final class ScriptedSession: ChannelInboundHandler {
     }
 
     /// False if the last method is a publish whose body has not fully arrived.
-    private func isComplete(_ sent: [Said?]) -> Bool {
+    private func isComplete(_ sent: [SentMethod?]) -> Bool {
         guard let last = sent.last ?? nil, last.method.hasContent else { return true }
         return (last.body?.count ?? -1) >= ScriptedServer.body.count
     }
 
-    private func answer(_ sent: Said, _ context: ChannelHandlerContext) {
+    private func answer(_ sent: SentMethod, _ context: ChannelHandlerContext) {
         if sent.channel > 0 { sink.yield(sent.method) }
-        let reply = { (method: Method) in self.say(encoded(method, channel: sent.channel), context) }
+        let reply = { (method: Method) in self.send(encoded(method, channel: sent.channel), context) }
         if let answers = script(sent.method) { return answers.forEach(reply) }
         switch sent.method {
         case .connectionStartOk(let ok):
@@ -161,12 +161,12 @@ private final class ScriptedSession: ChannelInboundHandler {
         for body in waiting {
             delivered += 1
             let deliver = BasicDeliver(consumerTag: consumer, deliveryTag: delivered, exchange: "", routingKey: "q")
-            say(encoded(.basicDeliver(deliver), body: body, channel: 1, frameMax: 8192), context)
+            send(encoded(.basicDeliver(deliver), body: body, channel: 1, frameMax: 8192), context)
         }
         waiting = []
     }
 
-    private func say(_ bytes: [UInt8], _ context: ChannelHandlerContext) {
+    private func send(_ bytes: [UInt8], _ context: ChannelHandlerContext) {
         context.writeAndFlush(wrapOutboundOut(ByteBuffer(bytes: bytes)), promise: nil)
     }
 }

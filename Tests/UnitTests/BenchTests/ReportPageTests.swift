@@ -63,7 +63,9 @@ import Testing
         var storm = StormReport(options: StormOptions(addresses: addresses, commands: .scripts(".")))
         (storm.server, storm.problems) = (load.server, [Self.hostile])
         storm.timeline = ConfirmTimeline(start: .zero)
-        storm.history = [StormRoundRecord(faults: Self.hostile, began: .zero, ended: .seconds(1), outage: .seconds(1))]
+        storm.roundRecords = [
+            StormRoundRecord(faults: Self.hostile, began: .zero, ended: .seconds(1), outage: .seconds(1))
+        ]
         expectEscaped(storm.html(environment))
     }
 

@@ -116,10 +116,10 @@ private struct StormFixture {
         storm.deliver(send)
         // The ack is not known to be applied yet: it may have been lost with the consumer's node.
         storm.deliver(send, redelivered: true)
-        #expect(storm.ledger.undone == 0)
+        #expect(storm.ledger.acksUndone == 0)
         storm.ledger.settle(send)
         storm.deliver(send, redelivered: true)
-        #expect(storm.ledger.undone == 1)
+        #expect(storm.ledger.acksUndone == 1)
         #expect(storm.ledger.notes.last?.contains("delivered after its ack") == true)
     }
 

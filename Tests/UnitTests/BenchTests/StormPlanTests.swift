@@ -73,9 +73,9 @@ import Testing
         #expect(report.verdict == "lost 0, unexplained duplicates 0, order violations 0, acks undone 0")
         let violations: [(inout StormReport) -> Void] = [
             { $0.integrity.lost = 1 }, { $0.integrity.duplicatesUnexplained = 1 }, { $0.integrity.reordered = 1 },
-            { $0.undone = 1 }, { $0.integrity.corrupt = 1 }, { $0.integrity.foreign = 1 },
-            { $0.integrity.unconfirmed = 1 }, { $0.excess = 1 }, { $0.breaches = 1 }, { $0.repeatedConfirms = 1 },
-            { $0.left = 1 }, { $0.metadataCameBack = 1 },
+            { $0.acksUndone = 1 }, { $0.integrity.corrupt = 1 }, { $0.integrity.foreign = 1 },
+            { $0.integrity.unconfirmed = 1 }, { $0.excess = 1 }, { $0.ruleViolations = 1 }, { $0.repeatedConfirms = 1 },
+            { $0.left = 1 }, { $0.metadataMismatches = 1 },
             { $0.problems = ["node 1 exited unexpectedly"] },
         ]
         for change in violations {

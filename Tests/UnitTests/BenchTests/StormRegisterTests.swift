@@ -29,7 +29,7 @@ extension StormRegister {
         #expect(register.see("number 1", messages: 12) == .expected)
         register.step(to: "gone")
         #expect(register.see("gone") == .expected)
-        #expect(register.steps == 2 && register.unanswered == 0 && register.cameBack == 0 && register.lost == 0)
+        #expect(register.steps == 2 && register.unanswered == 0 && register.unexpectedStates == 0 && register.lost == 0)
         #expect(register.notes.isEmpty)
     }
 
@@ -39,7 +39,7 @@ extension StormRegister {
         register.step(to: "number 2")
         register.fill(10)
         #expect(register.see("gone") == .wrong)
-        #expect(register.cameBack == 1 && register.lost == 10)
+        #expect(register.unexpectedStates == 1 && register.lost == 10)
         #expect(
             register.notes == [
                 "2.00 s: 10 of 10 confirmed messages were lost with host h",
@@ -50,7 +50,7 @@ extension StormRegister {
     @Test func missingMessagesAreLostEvenIfTheStateIsCorrect() {
         var register = createdRegister(messages: 8)
         #expect(register.see("number 1", messages: 1) == .wrong)
-        #expect(register.cameBack == 0 && register.lost == 7)
+        #expect(register.unexpectedStates == 0 && register.lost == 7)
     }
 
     @Test func unansweredStepIsResolvedByObservation() {
@@ -63,7 +63,7 @@ extension StormRegister {
         // Once observed, the deletion must not take effect again.
         register.step(to: "number 2")
         #expect(register.see("gone") == .wrong)
-        #expect(register.unanswered == 1 && register.cameBack == 1 && register.lost == 0)
+        #expect(register.unanswered == 1 && register.unexpectedStates == 1 && register.lost == 0)
     }
 
     @Test func stateOlderThanBothCandidatesIsWrong() {
@@ -71,17 +71,17 @@ extension StormRegister {
         register.step(to: "gone")
         register.step(to: "number 2", answered: false)
         #expect(register.see("number 1") == .wrong)
-        #expect(register.cameBack == 1)
+        #expect(register.unexpectedStates == 1)
     }
 
     @Test func switchingToANewObjectResetsTheState() {
         var register = createdRegister(messages: 10)
-        register.startAnew(name: "host i")
+        register.switchObject(name: "host i")
         #expect(register.state == nil && register.messages == 0)
         register.step(to: "number 2", answered: false)
         #expect(register.see("never heard of") == .undecided)
         #expect(register.see("number 2") == .expected)
-        #expect(register.cameBack == 0 && register.steps == 2)
+        #expect(register.unexpectedStates == 0 && register.steps == 2)
     }
 
     /// A node may reply, act without replying, or do nothing. Only a step that takes effect twice is a violation.
@@ -99,11 +99,11 @@ extension StormRegister {
             if fate != 0 { actual = next }
             if register.see(actual) == .undecided {
                 #expect(fate == 0)
-                register.startAnew(name: "host \(number)")
+                register.switchObject(name: "host \(number)")
                 actual = "gone"
             }
         }
-        #expect(register.cameBack == 0 && register.lost == 0 && register.unanswered > 0)
+        #expect(register.unexpectedStates == 0 && register.lost == 0 && register.unanswered > 0)
 
         let repeated = actual
         for state in ["between", "number \(number + 1)"] { register.step(to: state) }

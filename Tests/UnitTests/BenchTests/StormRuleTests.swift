@@ -10,7 +10,7 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
 @Suite struct StormRuleTests {
     @Test func plainQueueMustNotDeadLetter() {
         var rule = PlainRule()
-        #expect(rule.noteDeadLetter(StormLetter(send(0), reason: "rejected")) != nil)
+        #expect(rule.noteDeadLetter(StormDeadLetter(send(0), reason: "rejected")) != nil)
         #expect(rule.deliver(StormDelivery(send(0), consumer: 0)) == nil)
     }
 
@@ -24,12 +24,12 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
             #expect(send == StormLedger.Send(connection: connection, sequence: 0))
             ledger.settle(StormLedger.Send(connection: connection, sequence: 0))
             _ = ledger.deliver(stamp, queue: queue, consumer: 0, redelivered: true, at: .zero)
-            #expect(ledger.undone == UInt64(queue))
+            #expect(ledger.acksUndone == UInt64(queue))
         }
         _ = ledger.deliver(
             MessageStamp(run: 7, publisher: 0, sequence: 0, time: .zero), queue: 0, consumer: 0, redelivered: false,
             at: .zero)
-        #expect(ledger.undone == 2)
+        #expect(ledger.acksUndone == 2)
     }
 
     @Test func groupKeyAllowsOneUnackedMessage() {
@@ -62,25 +62,25 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
 
     @Test func messagesMustNotExpireEarly() {
         var rule = TimeToLiveRule(milliseconds: 400)
-        #expect(rule.noteDeadLetter(StormLetter(send(0), reason: "expired", age: .milliseconds(400))) == nil)
-        #expect(rule.noteDeadLetter(StormLetter(send(1), reason: "expired", age: .seconds(20))) == nil)
+        #expect(rule.noteDeadLetter(StormDeadLetter(send(0), reason: "expired", age: .milliseconds(400))) == nil)
+        #expect(rule.noteDeadLetter(StormDeadLetter(send(1), reason: "expired", age: .seconds(20))) == nil)
         #expect(
-            rule.noteDeadLetter(StormLetter(send(2), reason: "expired", age: .milliseconds(390)))?.contains("0.390")
+            rule.noteDeadLetter(StormDeadLetter(send(2), reason: "expired", age: .milliseconds(390)))?.contains("0.390")
                 == true)
-        #expect(rule.noteDeadLetter(StormLetter(send(3), reason: "maxlen", age: .seconds(20))) != nil)
+        #expect(rule.noteDeadLetter(StormDeadLetter(send(3), reason: "maxlen", age: .seconds(20))) != nil)
     }
 
     @Test func dropHeadQueueMustStayWithinItsLimit() {
         var rule = LengthRule(limit: 60)
         #expect(rule.measure(60) == nil && rule.measure(61) != nil)
-        #expect(rule.noteDeadLetter(StormLetter(send(0), reason: "maxlen")) == nil)
-        #expect(rule.noteDeadLetter(StormLetter(send(0), reason: "expired")) != nil)
+        #expect(rule.noteDeadLetter(StormDeadLetter(send(0), reason: "maxlen")) == nil)
+        #expect(rule.noteDeadLetter(StormDeadLetter(send(0), reason: "expired")) != nil)
     }
 
     @Test func rejectPublishQueueMayExceedItsLimitByRequeuedMessages() {
         var rule = LengthRule(limit: 60, returnable: 40)
         #expect(rule.measure(100) == nil && rule.measure(101) != nil)
-        #expect(rule.noteDeadLetter(StormLetter(send(0), reason: "maxlen")) != nil)
+        #expect(rule.noteDeadLetter(StormDeadLetter(send(0), reason: "maxlen")) != nil)
     }
 
     @Test func poisonMessageIsDeliveredAtMostLimitPlusOneTimes() {
@@ -88,9 +88,9 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
         let poison = (0..<100).map { send($0) }.filter(DeliveryLimitRule.isPoison)
         #expect(poison.count == 2)
         for _ in 0..<4 { #expect(rule.deliver(StormDelivery(poison[0], consumer: 0)) == nil) }
-        #expect(rule.noteDeadLetter(StormLetter(poison[0], reason: "delivery_limit")) == nil)
+        #expect(rule.noteDeadLetter(StormDeadLetter(poison[0], reason: "delivery_limit")) == nil)
         #expect(rule.deliver(StormDelivery(poison[0], consumer: 0)) != nil)
-        #expect(rule.noteDeadLetter(StormLetter(poison[0], reason: "expired")) != nil)
+        #expect(rule.noteDeadLetter(StormDeadLetter(poison[0], reason: "expired")) != nil)
         // A rejection was lost with its connection.
         rule.lost(consumer: 0)
         #expect(rule.deliver(StormDelivery(poison[0], consumer: 0)) != nil)
@@ -103,12 +103,12 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
     @Test func deadLetteringBeforeTheDeliveryLimitIsAViolation() {
         var rule = DeliveryLimitRule(limit: 3)
         for _ in 0..<3 { _ = rule.deliver(StormDelivery(send(7), consumer: 0)) }
-        #expect(rule.noteDeadLetter(StormLetter(send(7), reason: "delivery_limit")) != nil)
-        #expect(rule.noteDeadLetter(StormLetter(send(8), reason: "delivery_limit")) != nil)
+        #expect(rule.noteDeadLetter(StormDeadLetter(send(7), reason: "delivery_limit")) != nil)
+        #expect(rule.noteDeadLetter(StormDeadLetter(send(8), reason: "delivery_limit")) != nil)
         // A lost connection also counts as a failed delivery for in-flight messages.
         rule.lost(consumer: 0)
-        #expect(rule.noteDeadLetter(StormLetter(send(7), reason: "delivery_limit")) == nil)
-        #expect(rule.noteDeadLetter(StormLetter(send(8), reason: "delivery_limit")) != nil)
+        #expect(rule.noteDeadLetter(StormDeadLetter(send(7), reason: "delivery_limit")) == nil)
+        #expect(rule.noteDeadLetter(StormDeadLetter(send(8), reason: "delivery_limit")) != nil)
     }
 
     @Test func priorityOrderIsCheckedOnlyDuringTheFinalDrain() {
@@ -155,15 +155,15 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
         for stamp in stamps { ledger.noteDeadLetter(stamp, queue: 1, reason: "expired", at: .zero + .seconds(1)) }
         // After a failover, a dead letter may be repeated.
         ledger.noteDeadLetter(stamps[0], queue: 1, reason: "expired", at: .zero + .seconds(1))
-        #expect(ledger.owed == 0 && ledger.integrity.isClean && ledger.breaches == 0 && ledger.notes.isEmpty)
-        #expect(ledger.letters == ["expired": 4])
+        #expect(ledger.owed == 0 && ledger.integrity.isClean && ledger.ruleViolations == 0 && ledger.notes.isEmpty)
+        #expect(ledger.deadLetterCounts == ["expired": 4])
     }
 
     @Test func ruleViolationsAreRecorded() {
         var (ledger, stamps) = ledger(LengthRule(limit: 1))
         ledger.noteDeadLetter(stamps[0], queue: 1, reason: "expired", at: .zero)
         ledger.measure(2, queue: 1, at: .zero)
-        #expect(ledger.breaches == 2 && ledger.notes.count == 2)
+        #expect(ledger.ruleViolations == 2 && ledger.notes.count == 2)
     }
 
     @Test func finalChecksRecordViolations() {
@@ -173,16 +173,16 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
             let stamp = ledger.send(on: connection, at: .zero)
             _ = ledger.deliver(stamp, queue: 1, consumer: number % 2, redelivered: false, at: .zero)
         }
-        #expect(ledger.breaches == 0)
-        ledger.judgeRules(at: .zero)
-        #expect(ledger.breaches == 1)
+        #expect(ledger.ruleViolations == 0)
+        ledger.runFinalChecks(at: .zero)
+        #expect(ledger.ruleViolations == 1)
     }
 
     @Test func deadLetterAfterASettledAckIsAViolation() {
         var (ledger, stamps) = ledger(LengthRule(limit: 1))
         ledger.settle(send(stamps[0].sequence))
         ledger.noteDeadLetter(stamps[0], queue: 1, reason: "maxlen", at: .zero)
-        #expect(ledger.undone == 1)
+        #expect(ledger.acksUndone == 1)
     }
 
     @Test func foreignAndCorruptDeadLettersAreCounted() {

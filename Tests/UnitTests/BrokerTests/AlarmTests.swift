@@ -168,7 +168,7 @@ import Topology
 
     /// The reasons of the `connection.blocked` methods that the client has received.
     private func reasons(_ client: TestClient) -> [String] {
-        client.hearMethods().compactMap { method in
+        client.readMethods().compactMap { method in
             if case .connectionBlocked(let blocked) = method { blocked.reason } else { nil }
         }
     }
@@ -177,12 +177,12 @@ import Topology
         let cluster = cluster(1)
         let client = client(cluster)
         observe(cluster, 1, AlarmTests.lowDisk)
-        #expect(client.hear() == [] && client.isReading)
+        #expect(client.read() == [] && client.isReading)
         client.publish("a", key: "nowhere")
         #expect(reasons(client) == ["low on disk"] && client.isBlocked)
         #expect(cluster[1].gateway.connectionSnapshots().map(\.state) == ["blocked"])
         observe(cluster, 1, AlarmTests.healthy)
-        #expect(client.hear() == ["connection.unblocked"] && !client.isBlocked)
+        #expect(client.read() == ["connection.unblocked"] && !client.isBlocked)
         #expect(cluster[1].gateway.connectionSnapshots().map(\.state) == ["running"])
         observe(cluster, 1, ResourceReading(memoryUsed: 1_000, diskFree: 1))
         client.publish("a", key: "nowhere")
@@ -200,7 +200,7 @@ import Topology
         for node in 1...3 { #expect(cluster[node].gateway.alarms.alarmedNodes == [NodeID(2)]) }
         #expect(cluster[3].gateway.alarms.resources(of: NodeID(2))?.reading == AlarmTests.lowDisk)
         observe(cluster, 2, AlarmTests.healthy)
-        for client in clients { #expect(client.hear() == ["connection.unblocked"] && !client.isBlocked) }
+        for client in clients { #expect(client.read() == ["connection.unblocked"] && !client.isBlocked) }
         #expect(cluster[3].gateway.alarms.alarmedNodes == [])
     }
 
@@ -216,7 +216,7 @@ import Topology
         }
         cluster[2].gateway.receive(.logSpaceChanged(.sufficient))
         cluster.run()
-        for client in clients { #expect(client.hear() == ["connection.unblocked"] && !client.isBlocked) }
+        for client in clients { #expect(client.read() == ["connection.unblocked"] && !client.isBlocked) }
     }
 
     @Test func publishersStayBlockedUntilAllAlarmsClear() {
@@ -224,11 +224,11 @@ import Topology
         let client = client(cluster)
         for node in [2, 3] { observe(cluster, node, AlarmTests.lowDisk) }
         client.publish("a", key: "nowhere")
-        #expect(client.hear() == ["connection.blocked"])
+        #expect(client.read() == ["connection.blocked"])
         observe(cluster, 2, AlarmTests.healthy)
-        #expect(client.hear() == [] && client.isBlocked)
+        #expect(client.read() == [] && client.isBlocked)
         observe(cluster, 3, AlarmTests.healthy)
-        #expect(client.hear() == ["connection.unblocked"] && !client.isBlocked)
+        #expect(client.read() == ["connection.unblocked"] && !client.isBlocked)
     }
 
     @Test func peerAlarmClearsOnDisconnectAndReturnsOnReconnect() {
@@ -236,14 +236,14 @@ import Topology
         let client = client(cluster)
         observe(cluster, 2, AlarmTests.lowDisk)
         client.publish("a", key: "nowhere")
-        #expect(client.hear() == ["connection.blocked"])
+        #expect(client.read() == ["connection.blocked"])
         cluster.reset(1, 2)
-        #expect(client.hear() == ["connection.unblocked"] && !client.isBlocked)
+        #expect(client.read() == ["connection.unblocked"] && !client.isBlocked)
         #expect(cluster[1].gateway.alarms.resources(of: NodeID(2)) == nil)
         cluster[2].gateway.receive(.nodeUp(NodeID(1)))
         cluster.run()
         client.publish("a", key: "nowhere")
-        #expect(client.hear() == ["connection.blocked"] && client.isBlocked)
+        #expect(client.read() == ["connection.blocked"] && client.isBlocked)
     }
 
     @Test func lateReportFromADisconnectedNodeRaisesNoAlarm() {
@@ -286,19 +286,19 @@ import Topology
         #expect(publisher.isBlocked)
 
         consumer.send(.basicGet(BasicGet(queue: "q")))
-        #expect(consumer.hear() == ["get-ok 1 of 3 [a]"])
+        #expect(consumer.read() == ["get-ok 1 of 3 [a]"])
         consumer.send(.basicAck(BasicAck(deliveryTag: 1)))
         consumer.send(.basicQos(BasicQos(prefetchCount: 1)))
         consumer.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "t")))
-        #expect(consumer.hear() == ["basic.qos-ok", "consume-ok t", "deliver t 2 [b]"])
+        #expect(consumer.read() == ["basic.qos-ok", "consume-ok t", "deliver t 2 [b]"])
         consumer.send(.basicAck(BasicAck(deliveryTag: 2)))
-        #expect(consumer.hear() == ["deliver t 3 [c]"])
+        #expect(consumer.read() == ["deliver t 3 [c]"])
         #expect(cluster.queue("q")?.machine.messagesReady == 1)
         consumer.send(.queuePurge(QueuePurge(queue: "q")))
-        #expect(consumer.hear() == ["purge-ok 1"])
+        #expect(consumer.read() == ["purge-ok 1"])
         #expect(cluster.queue("q")?.machine.messagesReady == 0)
         consumer.send(.queueDelete(QueueDelete(queue: "q")))
-        #expect(consumer.hear().contains("delete-ok 0"))
+        #expect(consumer.read().contains("delete-ok 0"))
         #expect(consumer.isReading)
     }
 
@@ -335,9 +335,9 @@ import Topology
         let client = client(cluster)
         observe(cluster, 1, AlarmTests.lowDisk)
         client.publish("a", key: "nowhere")
-        #expect(client.hear() == ["connection.blocked"] && client.isBlocked)
+        #expect(client.read() == ["connection.blocked"] && client.isBlocked)
         cluster[1].gateway.shutDown()
-        #expect(client.hear().first?.hasPrefix("connection.close 320") == true && client.isReading)
+        #expect(client.read().first?.hasPrefix("connection.close 320") == true && client.isReading)
         client.send(.connectionCloseOk(ConnectionCloseOk()), channel: 0)
         #expect(client.isClosed)
     }

@@ -57,28 +57,28 @@ import Topology
                 ConnectionStartOk(
                     clientProperties: ["capabilities": .table(["consumer_cancel_notify": true])],
                     response: Bytes("\0ann\0\(token)"))), channel: 0)
-        #expect(client.hear() == ["connection.start"])
+        #expect(client.read() == ["connection.start"])
         cluster.tick(300)
         client.send(.connectionTuneOk(ConnectionTuneOk(channelMax: 9, frameMax: 131_072)), channel: 0)
         client.send(.connectionOpen(ConnectionOpen()), channel: 0)
         client.send(.channelOpen(ChannelOpen()))
-        #expect(client.hear() == ["connection.tune", "connection.open-ok", "channel.open-ok"])
+        #expect(client.read() == ["connection.tune", "connection.open-ok", "channel.open-ok"])
         return client
     }
 
     @Test func pendingLoginBlocksOnlyItsOwnConnection() {
         let (ann, guest, wrong) = (stompClient("ann", "reader"), stompClient("guest", "guest"), stompClient("bob", "x"))
         ann.send("SUBSCRIBE", "id:1", "destination:/amq/queue/q", "receipt:r")
-        #expect([ann, guest, wrong].map { $0.hear() } == [[], ["CONNECTED"], []])
+        #expect([ann, guest, wrong].map { $0.read() } == [[], ["CONNECTED"], []])
         cluster.tick(300)
-        #expect([ann, wrong].map { $0.hear() } == [["CONNECTED", "RECEIPT r"], ["ERROR Bad CONNECT"]])
+        #expect([ann, wrong].map { $0.read() } == [["CONNECTED", "RECEIPT r"], ["ERROR Bad CONNECT"]])
     }
 
     @Test func backendUserDoesNotInheritPermissionsOfAStoredUserWithTheSameName() {
         let client = stompClient("guest", "reader")
         cluster.tick(300)
         client.send("SEND", "destination:/amq/queue/q")
-        #expect(client.hear() == ["CONNECTED", "ERROR access_refused"])
+        #expect(client.read() == ["CONNECTED", "ERROR access_refused"])
     }
 
     @Test func disconnectDuringLoginLeavesNoConnection() {
@@ -91,7 +91,7 @@ import Topology
         let client = amqpClient("expired")
         cluster.tick(500)
         #expect(
-            client.hear() == ["connection.close 320 CONNECTION_FORCED - the credentials of user 'ann' have expired"])
+            client.read() == ["connection.close 320 CONNECTION_FORCED - the credentials of user 'ann' have expired"])
     }
 
     @Test func updateSecretReplacesThePermissions() {
@@ -99,9 +99,9 @@ import Topology
         client.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "c")))
         client.send(.connectionUpdateSecret(ConnectionUpdateSecret(newSecret: Bytes("none"), reason: "")), channel: 0)
         cluster.tick(300)
-        #expect(client.hear() == ["consume-ok c", "cancel c", "connection.update-secret-ok"])
+        #expect(client.read() == ["consume-ok c", "cancel c", "connection.update-secret-ok"])
         client.send(.connectionUpdateSecret(ConnectionUpdateSecret(newSecret: Bytes("wrong"), reason: "")), channel: 0)
         cluster.tick(300)
-        #expect(client.hear() == ["connection.close 530 NOT_ALLOWED - the new secret was refused for user 'ann'"])
+        #expect(client.read() == ["connection.close 530 NOT_ALLOWED - the new secret was refused for user 'ann'"])
     }
 }

@@ -79,7 +79,7 @@ import Topology
             .connectionStartOk(
                 ConnectionStartOk(clientProperties: properties, mechanism: "EXTERNAL", response: Bytes(""))),
             channel: 0)
-        return client.hear()
+        return client.read()
     }
 
     @Test func externalMechanismLogsInByCertificateName() throws {

@@ -26,7 +26,7 @@ import Testing
     private func transaction(of count: Int, loop: Int = 0) -> TestClient {
         let client = TestClient.open(cluster, loop: loop)
         client.send(.txSelect(TxSelect()))
-        _ = client.hear()
+        _ = client.read()
         publish(count, by: client)
         return client
     }
@@ -42,7 +42,7 @@ import Testing
     func transactionsOfAllLoopsShareOneLimit(ending: String) {
         let first = transaction(of: 15)
         #expect(
-            transaction(of: 15, loop: 1).hear() == [
+            transaction(of: 15, loop: 1).read() == [
                 "channel.close 406 PRECONDITION_FAILED - the open transactions on this node exceed "
                     + "25165824 bytes, their share of the memory limit"
             ])
@@ -51,7 +51,7 @@ import Testing
         case "rollback": first.send(.txRollback(TxRollback()))
         default: first.disconnect()
         }
-        #expect(transaction(of: 24, loop: 1).hear() == [])
+        #expect(transaction(of: 24, loop: 1).read() == [])
     }
 
     @Test func theLargestTransactionFitsUnderTheDefaultLimitOfASmallMachine() {
@@ -64,13 +64,13 @@ import Testing
         observe(memory: ClientMemoryTests.limit)
         for client in [large, small] { client.publish("blocked", key: "q") }
         cluster.tick(9_000)
-        #expect(large.hear() == [])
+        #expect(large.read() == [])
         cluster.tick(5_000)
-        #expect(large.hear().first?.hasPrefix("channel.close 406") == true)
+        #expect(large.read().first?.hasPrefix("channel.close 406") == true)
         observe(memory: 0)
         for client in [small, idle] {
             client.send(.txCommit(TxCommit()))
-            #expect(client.hear() == ["tx.commit-ok"])
+            #expect(client.read() == ["tx.commit-ok"])
         }
     }
 
@@ -81,7 +81,7 @@ import Testing
         observe(memory: ClientMemoryTests.limit)
         client.publish("blocked", key: "q")
         cluster.tick(14_000)
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
     }
 
     // MARK: Unread replies
@@ -104,7 +104,7 @@ import Testing
         let other = TestClient.open(cluster)
         publish(1, by: other, key: "nowhere")
         #expect(other.isReading)
-        #expect(client.hear().count == published)
+        #expect(client.read().count == published)
         client.isWritable = true
         client.connection.becameWritable()
         cluster.run()
@@ -141,6 +141,6 @@ import Testing
         #expect(cluster.queue("q")?.machine.messagesReady ?? 0 >= 7)
         client.isWritable = true
         client.connection.becameWritable()
-        #expect(client.hear().count == 25)
+        #expect(client.read().count == 25)
     }
 }

@@ -16,17 +16,17 @@ import Topology
         let client = TestClient.open(cluster, loop: loop)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         client.send(consumes ? .basicConsume(BasicConsume(queue: "q")) : .basicGet(BasicGet(queue: "q")))
-        _ = client.hear()
+        _ = client.read()
         return client
     }
 
     @Test(arguments: [0, 1]) func publisherCloseDoesNotWaitForTheCommit(loop: Int) {
         let cluster = TestCluster(loops: 2)
         let publisher = client(of: cluster, loop: loop, consumes: false)
-        cluster.queue("q")?.losesAnswers = true
+        cluster.queue("q")?.dropsReplies = true
         publisher.publish("m", key: "q")
         publisher.send(close)
-        #expect(publisher.hear() == ["channel.close-ok"])
+        #expect(publisher.read() == ["channel.close-ok"])
     }
 
     @Test func consumerCloseWaitsForAFailover() throws {
@@ -38,9 +38,9 @@ import Topology
         consumer.send(
             .connectionClose(ConnectionClose(replyCode: 200, replyText: "", classID: 0, methodID: 0)), channel: 0)
         cluster.tick(500)
-        #expect(consumer.hear() == [])
+        #expect(consumer.read() == [])
         cluster.elect(NodeID(2), group)
-        #expect(consumer.hear() == ["channel.close-ok", "connection.close-ok"])
+        #expect(consumer.read() == ["channel.close-ok", "connection.close-ok"])
         #expect(cluster.queue(group).machine.consumerCount == 0)
     }
 
@@ -50,37 +50,37 @@ import Topology
         cluster.depose(try #require(cluster.group("q")))
         first.send(close)
         cluster.tick(1_200)
-        #expect(first.hear() == ["channel.close-ok"])
+        #expect(first.read() == ["channel.close-ok"])
         second.send(close)
-        #expect(second.hear() == ["channel.close-ok"])
+        #expect(second.read() == ["channel.close-ok"])
     }
 
     @Test func aChannelThatIsOpenedAgainGetsItsRepliesInOrder() {
         let cluster = TestCluster()
         let consumer = client(of: cluster, consumes: true)
-        cluster.queue("q")?.losesAnswers = true
+        cluster.queue("q")?.dropsReplies = true
         consumer.send(close)
         consumer.send(.channelOpen(ChannelOpen()))
-        #expect(consumer.hear() == ["channel.close-ok", "channel.open-ok"])
+        #expect(consumer.read() == ["channel.close-ok", "channel.open-ok"])
         cluster.tick(2_000)
-        #expect(consumer.hear() == [])
+        #expect(consumer.read() == [])
     }
 
     @Test func framesAfterChannelCloseAreIgnored() {
         let cluster = TestCluster()
         let consumer = client(of: cluster, consumes: true)
-        cluster.queue("q")?.losesAnswers = true
+        cluster.queue("q")?.dropsReplies = true
         consumer.send(close)
         consumer.send(.basicAck(BasicAck(deliveryTag: 1)))
         consumer.publish("late", key: "q")
         cluster.tick(1_200)
-        #expect(consumer.hear() == ["channel.close-ok"])
+        #expect(consumer.read() == ["channel.close-ok"])
     }
 
     @Test(arguments: [false, true]) func noCloseWaitsForAQueueWhoseNodesAreDown(consumes: Bool) {
         let cluster = TestCluster(nodes: 3, loops: 2)
         let client = client(of: cluster, loop: 1, consumes: consumes)
-        cluster.queue("q")?.losesAnswers = true
+        cluster.queue("q")?.dropsReplies = true
         for node in [NodeID(2), NodeID(3)] {
             cluster[1].shard.nodeSuspected(node, now: cluster.now)
             cluster[1].wiring.handle(.nodeDown(node))
@@ -88,7 +88,7 @@ import Topology
         cluster.run()
         client.publish("m", key: "q")
         client.send(close)
-        #expect(client.hear() == ["channel.close-ok"])
+        #expect(client.read() == ["channel.close-ok"])
     }
 
     @Test func aRefusedDeclarationDoesNotKeepAnAutoDeleteQueueFromExpiring() {
@@ -110,13 +110,13 @@ import Topology
         consumer.send(.queueDeclare(QueueDeclare(queue: "q", autoDelete: true)))
         consumer.send(.queueBind(QueueBind(queue: "q", exchange: "x")))
         consumer.send(.basicConsume(BasicConsume(queue: "q")))
-        _ = consumer.hear()
+        _ = consumer.read()
         cluster.depose(.topology)
         consumer.send(close)
-        #expect(consumer.hear() == [])
+        #expect(consumer.read() == [])
         cluster.elect(NodeID(1), .topology)
         cluster.tick(200)
-        #expect(consumer.hear() == ["channel.close-ok"])
+        #expect(consumer.read() == ["channel.close-ok"])
         #expect(cluster[1].topology.exchange("x", vhost: "/") == nil)
     }
 }

@@ -40,13 +40,13 @@ import Testing
         let cluster = afterOutage(isBackedUp: false)
         #expect(ready(cluster) == [4, 4, 4, 4])
         // A tick may exceed the limit by one batch.
-        #expect(cluster[1].mostForwarded > 700_000 && cluster[1].mostForwarded < 1_701_000)
+        #expect(cluster[1].maxForwarded > 700_000 && cluster[1].maxForwarded < 1_701_000)
     }
 
     @Test func commandsWaitForALinkThatIsBackedUp() {
         let cluster = afterOutage(isBackedUp: true)
         cluster.tick(2_000)
-        #expect(ready(cluster) == [1, 1, 1, 1] && cluster[1].mostForwarded == 0)
+        #expect(ready(cluster) == [1, 1, 1, 1] && cluster[1].maxForwarded == 0)
         cluster[1].setBackedUp(false, to: NodeID(2))
         cluster.run()
         #expect(ready(cluster) == [4, 4, 4, 4])

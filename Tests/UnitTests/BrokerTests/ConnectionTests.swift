@@ -9,7 +9,7 @@ import Topology
         let cluster = TestCluster()
         let client = TestClient(cluster)
         client.sendBytes(ProtocolHeader.octets)
-        guard case .connectionStart(let start)? = client.hearMethods().first else {
+        guard case .connectionStart(let start)? = client.readMethods().first else {
             Issue.record("no connection.start")
             return
         }
@@ -21,24 +21,24 @@ import Topology
         #expect(capabilities["publisher_confirms"] == true)
         client.send(
             .connectionStartOk(ConnectionStartOk(clientProperties: [:], response: Bytes("\0guest\0guest"))), channel: 0)
-        guard case .connectionTune(let tune)? = client.hearMethods().first else {
+        guard case .connectionTune(let tune)? = client.readMethods().first else {
             Issue.record("no connection.tune")
             return
         }
         #expect(tune == ConnectionTune(channelMax: 2_047, frameMax: 131_072, heartbeat: 60))
         client.send(.connectionTuneOk(ConnectionTuneOk(channelMax: 100, frameMax: 8_192, heartbeat: 10)), channel: 0)
         client.send(.connectionOpen(ConnectionOpen()), channel: 0)
-        #expect(client.hear() == ["connection.open-ok"])
+        #expect(client.read() == ["connection.open-ok"])
         client.send(.channelOpen(ChannelOpen()), channel: 100)
-        #expect(client.hear() == ["#100 channel.open-ok"])
+        #expect(client.read() == ["#100 channel.open-ok"])
         // `channel_max` limits the number of open channels, not the channel numbers.
         client.send(.channelOpen(ChannelOpen()), channel: 65_535)
-        #expect(client.hear() == ["#65535 channel.open-ok"])
+        #expect(client.read() == ["#65535 channel.open-ok"])
         for number in 1...98 as ClosedRange<UInt16> { client.send(.channelOpen(ChannelOpen()), channel: number) }
-        #expect(client.hear().count == 98)
+        #expect(client.read().count == 98)
         client.send(.channelOpen(ChannelOpen()), channel: 99)
         #expect(
-            client.hear() == [
+            client.read() == [
                 "connection.close 530 NOT_ALLOWED - number of channels opened (100) has reached the negotiated "
                     + "channel_max (100)"
             ])
@@ -57,14 +57,14 @@ import Topology
             .connectionStartOk(
                 ConnectionStartOk(clientProperties: [:], mechanism: "AMQPLAIN", response: table[4..<table.count])),
             channel: 0)
-        #expect(client.hear() == ["connection.start", "connection.tune"])
+        #expect(client.read() == ["connection.start", "connection.tune"])
     }
 
     @Test func wrongProtocolHeaderIsAnsweredWithTheSupportedOne() {
         let cluster = TestCluster()
         let client = TestClient(cluster)
         client.sendBytes(Array("GET / HTTP/1.1\r\n\r\n".utf8))
-        #expect(client.hear() == ["protocol header"])
+        #expect(client.read() == ["protocol header"])
         #expect(client.isClosed)
     }
 
@@ -74,7 +74,7 @@ import Topology
         withoutCapability.sendBytes(ProtocolHeader.octets)
         withoutCapability.send(
             .connectionStartOk(ConnectionStartOk(clientProperties: [:], response: Bytes("\0guest\0wrong"))), channel: 0)
-        #expect(withoutCapability.hear() == ["connection.start"])
+        #expect(withoutCapability.read() == ["connection.start"])
         #expect(withoutCapability.isClosed)
 
         let withCapability = TestClient(cluster)
@@ -84,7 +84,7 @@ import Topology
             .connectionStartOk(ConnectionStartOk(clientProperties: properties, response: Bytes("\0guest\0wrong"))),
             channel: 0)
         #expect(
-            withCapability.hear() == [
+            withCapability.read() == [
                 "connection.start",
                 "connection.close 403 ACCESS_REFUSED - Login was refused using authentication mechanism PLAIN. "
                     + "For details see the broker logfile.",
@@ -106,7 +106,7 @@ import Topology
             .connectionStartOk(ConnectionStartOk(clientProperties: [:], response: Bytes("\0guest\0guest"))), channel: 0)
         client.send(.connectionTuneOk(ConnectionTuneOk(channelMax: 9, frameMax: 8_192)), channel: 0)
         client.send(.connectionOpen(ConnectionOpen(virtualHost: "nowhere")), channel: 0)
-        #expect(client.hear().last == "connection.close 530 NOT_ALLOWED - vhost nowhere not found")
+        #expect(client.read().last == "connection.close 530 NOT_ALLOWED - vhost nowhere not found")
     }
 
     @Test func parsesInputByteByByte() {
@@ -115,7 +115,7 @@ import Topology
         var writer = ByteWriter()
         Method.queueDeclare(QueueDeclare(queue: "q", durable: true)).encodeFrame(channel: 1, into: &writer)
         for byte in writer.take().toArray() { client.sendBytes([byte]) }
-        #expect(client.hear() == ["declare-ok q 0 0"])
+        #expect(client.read() == ["declare-ok q 0 0"])
     }
 
     @Test func protocolErrorsCloseWithTheMatchingReplyCode() {
@@ -124,7 +124,7 @@ import Topology
         func answer(to bytes: [UInt8]) -> [String] {
             let client = TestClient.open(cluster)
             client.sendBytes(bytes)
-            return client.hear()
+            return client.read()
         }
         func frame(_ method: Method, channel: UInt16) -> [UInt8] {
             var writer = ByteWriter()
@@ -194,9 +194,9 @@ import Topology
             .connectionStartOk(ConnectionStartOk(clientProperties: [:], response: Bytes("\0guest\0guest"))), channel: 0)
         client.send(.connectionTuneOk(ConnectionTuneOk(channelMax: 9, frameMax: 8_192, heartbeat: 10)), channel: 0)
         client.send(.connectionOpen(ConnectionOpen()), channel: 0)
-        _ = client.hear()
+        _ = client.read()
         cluster.tick(5_500)
-        #expect(client.hear() == ["heartbeat"])
+        #expect(client.read() == ["heartbeat"])
         client.sendBytes(FrameFormat.heartbeat)
         cluster.tick(19_000)
         #expect(!client.isClosed)
@@ -209,7 +209,7 @@ import Topology
         let client = TestClient.open(cluster)
         cluster.tick(600)
         client.send(.queueDeclare(QueueDeclare(queue: "early")))
-        #expect(client.hear() == ["declare-ok early 0 0"])
+        #expect(client.read() == ["declare-ok early 0 0"])
     }
 
     @Test func brokerStallDoesNotCountAsMissedHeartbeats() {
@@ -227,7 +227,7 @@ import Topology
         let cluster = TestCluster()
         let client = TestClient.open(cluster)
         cluster[1].gateway.shutDown()
-        #expect(client.hear().first?.hasPrefix("connection.close 320 CONNECTION_FORCED") == true)
+        #expect(client.read().first?.hasPrefix("connection.close 320 CONNECTION_FORCED") == true)
         cluster.tick(6_000)
         #expect(client.isClosed)
     }
@@ -236,23 +236,23 @@ import Topology
         let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "none", passive: true)))
-        #expect(client.hear() == ["channel.close 404 NOT_FOUND - no queue 'none' in vhost '/'"])
+        #expect(client.read() == ["channel.close 404 NOT_FOUND - no queue 'none' in vhost '/'"])
         // Frames that arrive between the broker's close and the client's close-ok are discarded.
         client.publish("lost", key: "none")
         client.send(.channelCloseOk(ChannelCloseOk()))
         client.send(.channelOpen(ChannelOpen()))
-        #expect(client.hear() == ["channel.open-ok"])
+        #expect(client.read() == ["channel.open-ok"])
         client.send(.channelClose(ChannelClose(replyCode: 200, classID: 0, methodID: 0)))
-        #expect(client.hear() == ["channel.close-ok"])
+        #expect(client.read() == ["channel.close-ok"])
         client.send(.connectionClose(ConnectionClose(replyCode: 200, classID: 0, methodID: 0)), channel: 0)
-        #expect(client.hear() == ["connection.close-ok"])
+        #expect(client.read() == ["connection.close-ok"])
     }
 
     @Test func socketStaysOpenAfterCloseOkUntilATimeout() {
         let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.connectionClose(ConnectionClose(replyCode: 200, classID: 0, methodID: 0)), channel: 0)
-        #expect(client.hear() == ["connection.close-ok"])
+        #expect(client.read() == ["connection.close-ok"])
         #expect(!client.isClosed && client.isReading)
         cluster.tick(6_000)
         #expect(client.isClosed)
@@ -267,7 +267,7 @@ import Topology
             for _ in 0..<3 {
                 #expect(!client.isClosed)
                 client.send(.connectionClose(ConnectionClose(replyCode: 200, classID: 0, methodID: 0)), channel: 0)
-                #expect(client.hear().last == "connection.close-ok")
+                #expect(client.read().last == "connection.close-ok")
                 cluster.tick(2_000)
             }
             #expect(client.isClosed)
@@ -279,12 +279,12 @@ import Topology
         cluster.change(.putVirtualHost(VirtualHostRecord(name: "v")))
         cluster.change(.setPermissions(user: "guest", vhost: "v", configure: ".*", write: ".*", read: ".*"))
         let client = TestClient(cluster)
-        client.shakeHands(vhost: "v")
+        client.handshake(vhost: "v")
         let other = TestClient.open(cluster)
         cluster.change(.deleteVirtualHost("v"))
-        #expect(client.hear() == ["connection.close 320 CONNECTION_FORCED - vhost 'v' is down"])
-        #expect(other.hear() == [])
+        #expect(client.read() == ["connection.close 320 CONNECTION_FORCED - vhost 'v' is down"])
+        #expect(other.read() == [])
         cluster.change(.deleteUser("guest"))
-        #expect(other.hear() == ["connection.close 320 CONNECTION_FORCED - user 'guest' is deleted"])
+        #expect(other.read() == ["connection.close 320 CONNECTION_FORCED - user 'guest' is deleted"])
     }
 }

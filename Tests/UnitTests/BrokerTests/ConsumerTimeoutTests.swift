@@ -17,7 +17,7 @@ import Topology
         for body in ["a", "b"] { client.publish(body, key: "q") }
         client.send(.basicQos(BasicQos(prefetchCount: 1)))
         client.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "c", arguments: consumer)))
-        #expect(client.hear().last == "deliver c 1 [a]")
+        #expect(client.read().last == "deliver c 1 [a]")
         return client
     }
 
@@ -30,14 +30,14 @@ import Topology
         let cluster = TestCluster()
         let client = start(cluster, queue: queue, consumer: consumer)
         cluster.tick(1_500)
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         cluster.tick(1_500)
-        #expect(client.hear() == ["cancel c"])
+        #expect(client.read() == ["cancel c"])
         #expect(cluster.queue("q")?.machine.messagesReady == 2)
         // An ack after the timeout is not an error.
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
         client.send(.basicGet(BasicGet(queue: "q")))
-        #expect(client.hear() == ["get-ok 2 again of 1 [a]"])
+        #expect(client.read() == ["get-ok 2 again of 1 [a]"])
     }
 
     @Test func timeoutClosesTheChannelOfAClientWithoutCancelNotify() {
@@ -47,7 +47,7 @@ import Topology
         let client = start(cluster, properties: [:], queue: ["x-queue-type": "quorum"])
         cluster.tick(4_000)
         #expect(
-            client.hear() == [
+            client.read() == [
                 "channel.close 406 PRECONDITION_FAILED - delivery acknowledgement on channel 1 timed out. Timeout "
                     + "value used: 3000 ms. This timeout value can be configured, see consumers doc guide to learn more"
             ])
@@ -59,12 +59,12 @@ import Topology
         let client = start(cluster, consumer: ["x-consumer-timeout": .int32(2_000)])
         cluster.tick(1_500)
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
-        #expect(client.hear() == ["deliver c 2 [b]"])
+        #expect(client.read() == ["deliver c 2 [b]"])
         cluster.tick(1_500)
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         client.send(.basicAck(BasicAck(deliveryTag: 2)))
         cluster.tick(5_000)
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
     }
 
     @Test func nonNumericTimeoutIsRefused() {
@@ -74,7 +74,7 @@ import Topology
         client.send(
             .basicConsume(BasicConsume(queue: "q", consumerTag: "c", arguments: ["x-consumer-timeout": "soon"])))
         #expect(
-            client.hear().last
+            client.read().last
                 == "channel.close 406 PRECONDITION_FAILED - invalid arg 'x-consumer-timeout' for consumer 'c'")
     }
 }

@@ -37,9 +37,9 @@ import Topology
     private func bind() { client.send(.queueBind(QueueBind(queue: "dead", exchange: "x", routingKey: "q"))) }
 
     private func arrived() -> [String] {
-        _ = client.hear()
+        _ = client.read()
         client.send(.basicConsume(BasicConsume(queue: "dead", consumerTag: "c", noAck: true)))
-        return client.hear().compactMap { $0.hasPrefix("deliver") ? String($0.dropLast().suffix(1)) : nil }
+        return client.read().compactMap { $0.hasPrefix("deliver") ? String($0.dropLast().suffix(1)) : nil }
     }
 
     @Test func inFlightDeadLettersDoNotOvertakeRetriedOnes() throws {
@@ -54,7 +54,7 @@ import Topology
         cluster[1].holdsReads = true
         client.send(.basicReject(BasicReject(deliveryTag: 4, requeue: false)))
         cluster.tick(1_100)
-        #expect(queue.sentBytes == sent && queue.machine.unconfirmedLetters == 4)
+        #expect(queue.sentBytes == sent && queue.machine.unconfirmedDeadLetters == 4)
         cluster[1].holdsReads = false
         cluster.run()
         bind()

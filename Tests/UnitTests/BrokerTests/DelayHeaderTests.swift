@@ -13,7 +13,7 @@ import Testing
         var properties = BasicProperties()
         properties.headers = ["x-delay": delay]
         client.publish("job", key: "q", properties: properties)
-        #expect(client.hear().last == "ack 1")
+        #expect(client.read().last == "ack 1")
         return Int(cluster.queue("q")?.machine.messagesReady ?? 0)
     }
 

@@ -9,8 +9,8 @@ import Testing
     }
 
     @Test func highDescriptorLimitAllowsMorePeers() {
-        #expect(DescriptorBudget.furtherPeers(limit: 65_536, workers: 16) == 456)
-        #expect(DescriptorBudget.furtherPeers(limit: 1_024, workers: 16) == 0)
+        #expect(DescriptorBudget.reserveForGrowth(limit: 65_536, workers: 16) == 456)
+        #expect(DescriptorBudget.reserveForGrowth(limit: 1_024, workers: 16) == 0)
     }
 
     @Test func lowLimitIsSplitBetweenClientsAndTheNode() {

@@ -16,30 +16,30 @@ import Testing
     private func requester(_ cluster: TestCluster, node: Int = 1, loop: Int = 0) -> TestClient {
         let client = TestClient.open(cluster, node: node, loop: loop)
         client.send(.basicConsume(BasicConsume(queue: DirectReplyTests.queue, consumerTag: "r", noAck: true)))
-        #expect(client.hear() == ["consume-ok r"])
+        #expect(client.read() == ["consume-ok r"])
         return client
     }
 
     @Test func pseudoQueueNameMayEndWithANewline() {
         let client = TestClient.open(TestCluster())
         client.send(.basicConsume(BasicConsume(queue: DirectReplyTests.queue + "\n", consumerTag: "r", noAck: true)))
-        #expect(client.hear() == ["consume-ok r"])
+        #expect(client.read() == ["consume-ok r"])
     }
 
     /// Returns the requester's reply address, read from a request that it sends to its own queue.
     private func name(_ client: TestClient) -> String {
         client.send(.queueDeclare(QueueDeclare(exclusive: true)))
-        _ = client.hear()
+        _ = client.read()
         client.publish("?", key: lastDeclaredQueue(client), properties: requestProperties)
         client.send(.basicGet(BasicGet(noAck: true)))
-        let name = client.hearProperties().last?.replyTo ?? ""
+        let name = client.readProperties().last?.replyTo ?? ""
         #expect(name.hasPrefix(DirectReplyTests.queue + "."))
         return name
     }
 
     private func lastDeclaredQueue(_ client: TestClient) -> String {
         client.send(.queueDeclare(QueueDeclare(passive: true)))
-        guard case .queueDeclareOk(let ok)? = client.hearMethods().last else { return "" }
+        guard case .queueDeclareOk(let ok)? = client.readMethods().last else { return "" }
         return ok.queue
     }
 
@@ -52,22 +52,22 @@ import Testing
             responder.send(.confirmSelect(ConfirmSelect()))
             responder.publish("answer", key: address, mandatory: true)
             responder.publish("again", key: address)
-            #expect(responder.hear() == ["confirm.select-ok", "ack 1", "ack 2"])
-            #expect(caller.hear() == ["deliver r 2 [answer]", "deliver r 3 [again]"])
+            #expect(responder.read() == ["confirm.select-ok", "ack 1", "ack 2"])
+            #expect(caller.read() == ["deliver r 2 [answer]", "deliver r 3 [again]"])
 
             responder.send(.queueDeclare(QueueDeclare(queue: address, passive: true)))
-            #expect(responder.hear() == ["declare-ok \(address) 0 1"])
+            #expect(responder.read() == ["declare-ok \(address) 0 1"])
             // An address with the wrong secret delivers nothing.
             responder.publish("forged", key: String(address.dropLast()) + "~")
-            #expect(caller.hear() == [])
+            #expect(caller.read() == [])
 
             caller.send(.basicCancel(BasicCancel(consumerTag: "r")))
-            #expect(caller.hear() == ["cancel-ok r"])
+            #expect(caller.read() == ["cancel-ok r"])
             responder.publish("late", key: address, mandatory: true)
-            #expect(responder.hear() == ["ack 3", "ack 4"])
-            #expect(caller.hear() == [])
+            #expect(responder.read() == ["ack 3", "ack 4"])
+            #expect(caller.read() == [])
             responder.send(.queueDeclare(QueueDeclare(queue: address, passive: true)))
-            #expect(responder.hear() == ["channel.close 404 NOT_FOUND - no queue '\(address)' in vhost '/'"])
+            #expect(responder.read() == ["channel.close 404 NOT_FOUND - no queue '\(address)' in vhost '/'"])
         }
     }
 
@@ -76,7 +76,7 @@ import Testing
         let client = TestClient.open(TestCluster(nodes: 2, loops: 2), node: 1, loop: 1)
         let address = ReplyAddress(node: NodeID(node), channel: 5 << 48 | 1).name(secret: "secret")
         client.send(.queueDeclare(QueueDeclare(queue: address, passive: true)))
-        #expect(client.hear() == ["channel.close 404 NOT_FOUND - no queue '\(address)' in vhost '/'"])
+        #expect(client.read() == ["channel.close 404 NOT_FOUND - no queue '\(address)' in vhost '/'"])
     }
 
     @Test func invalidUseIsRefusedAsInRabbitMQ() {
@@ -84,7 +84,7 @@ import Testing
         func refusal(_ act: (TestClient) -> Void) -> String? {
             let client = TestClient.open(cluster)
             act(client)
-            return client.hear().last
+            return client.read().last
         }
         func consume(_ client: TestClient, noAck: Bool) {
             client.send(.basicConsume(BasicConsume(queue: DirectReplyTests.queue, noAck: noAck)))
@@ -116,10 +116,10 @@ import Testing
         let client = TestClient.open(cluster)
         let name = DirectReplyTests.queue + ".x" + rest
         client.publish("m", key: name, mandatory: true)
-        #expect(client.hear() == ["return 312 /\(name) [m]"])
+        #expect(client.read() == ["return 312 /\(name) [m]"])
         client.publish("m", key: DirectReplyTests.queue + rest)
         client.send(.queueDeclare(QueueDeclare(queue: name)))
-        #expect(client.hear() == ["channel.close 404 NOT_FOUND - no queue '\(name)' in vhost '/'"])
+        #expect(client.read() == ["channel.close 404 NOT_FOUND - no queue '\(name)' in vhost '/'"])
     }
 
     @Test func remoteReplyAddressIsFoundAndPeerMessagesRoundTrip() {
@@ -128,7 +128,7 @@ import Testing
         let address = name(caller)
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: address)))
-        #expect(client.hear() == ["declare-ok \(address) 0 1"])
+        #expect(client.read() == ["declare-ok \(address) 0 1"])
         var writer = ByteWriter()
         for message: DirectReplyMessage in [
             .deliver(channel: 3, message: Bytes("m")), .find(request: 1, channel: 2, name: "n"),

@@ -20,20 +20,20 @@ import Topology
         let cluster = TestCluster(nodes: 2, loops: 3)
         let clients = [(1, 0), (1, 1), (1, 2), (2, 1)].map { TestClient.open(cluster, node: $0, loop: $1) }
         clients[1].send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
-        #expect(clients[1].hear() == ["declare-ok q 0 0"])
+        #expect(clients[1].read() == ["declare-ok q 0 0"])
         for (number, client) in clients.enumerated() {
             client.send(.confirmSelect(ConfirmSelect()))
             client.publish("m\(number)", key: "q")
-            #expect(client.hear() == ["confirm.select-ok", "ack 1"])
+            #expect(client.read() == ["confirm.select-ok", "ack 1"])
         }
         for (number, client) in clients.enumerated() {
             client.send(.basicGet(BasicGet(queue: "q")))
-            #expect(client.hear() == ["get-ok 1 of \(3 - number) [m\(number)]"])
+            #expect(client.read() == ["get-ok 1 of \(3 - number) [m\(number)]"])
         }
         // A message that one loop's client leaves unacknowledged is redelivered to a client on another loop.
         consume(clients[2], "q", "c")
         clients[1].disconnect()
-        #expect(clients[2].hear() == ["consume-ok c", "deliver c 2 again [m1]"])
+        #expect(clients[2].read() == ["consume-ok c", "deliver c 2 again [m1]"])
     }
 
     /// The leader changes and a link resets while several loops have commands and deliveries in flight.
@@ -45,17 +45,17 @@ import Topology
         let consumer = TestClient.open(cluster, node: 2, loop: 1)
         consume(consumer, "q", "c")
         publisher.publish("a", key: "q")
-        #expect(publisher.hear() == ["declare-ok q 0 0", "confirm.select-ok", "ack 1"])
-        #expect(consumer.hear() == ["consume-ok c", "deliver c 1 [a]"])
+        #expect(publisher.read() == ["declare-ok q 0 0", "confirm.select-ok", "ack 1"])
+        #expect(consumer.read() == ["consume-ok c", "deliver c 1 [a]"])
         let group = try #require(cluster.group("q"))
         cluster.depose(group)
         publisher.publish("b", key: "q")
-        #expect(publisher.hear() == [])
+        #expect(publisher.read() == [])
         cluster.elect(NodeID(2), group)
-        #expect(publisher.hear() == ["ack 2"] && consumer.hear() == ["deliver c 2 [b]"])
+        #expect(publisher.read() == ["ack 2"] && consumer.read() == ["deliver c 2 [b]"])
         cluster.reset(1, 2)
         publisher.publish("c", key: "q")
-        #expect(publisher.hear() == ["ack 3"] && consumer.hear() == ["deliver c 3 [c]"])
+        #expect(publisher.read() == ["ack 3"] && consumer.read() == ["deliver c 3 [c]"])
     }
 
     @Test func exclusiveQueuesReceiveMessagesFromAllLoops() {
@@ -63,20 +63,20 @@ import Topology
         let caller = TestClient.open(cluster, loop: 1)
         caller.send(.queueDeclare(QueueDeclare(queue: "replies", exclusive: true)))
         consume(caller, "replies", "c", noAck: true)
-        #expect(caller.hear() == ["declare-ok replies 0 0", "consume-ok c"])
+        #expect(caller.read() == ["declare-ok replies 0 0", "consume-ok c"])
         for (number, location) in [(1, 0), (1, 1), (1, 2), (2, 2)].enumerated() {
             let server = TestClient.open(cluster, node: location.0, loop: location.1)
             server.send(.confirmSelect(ConfirmSelect()))
             server.publish("answer", key: "replies")
-            #expect(server.hear() == ["confirm.select-ok", "ack 1"])
-            #expect(caller.hear() == ["deliver c \(number + 1) [answer]"])
+            #expect(server.read() == ["confirm.select-ok", "ack 1"])
+            #expect(caller.read() == ["deliver c \(number + 1) [answer]"])
             consume(server, "replies", "mine")
-            #expect(server.hear().first?.hasPrefix("channel.close 405 RESOURCE_LOCKED") == true)
+            #expect(server.read().first?.hasPrefix("channel.close 405 RESOURCE_LOCKED") == true)
         }
         caller.disconnect()
         let late = TestClient.open(cluster, loop: 2)
         late.send(.queueDeclare(QueueDeclare(queue: "replies", passive: true)))
-        #expect(late.hear() == ["channel.close 404 NOT_FOUND - no queue 'replies' in vhost '/'"])
+        #expect(late.read() == ["channel.close 404 NOT_FOUND - no queue 'replies' in vhost '/'"])
     }
 
     @Test func alarmsAndDeletionsReachAllLoops() {
@@ -92,7 +92,7 @@ import Topology
         cluster.run()
         #expect(clients.allSatisfy { !$0.isBlocked && $0.isReading })
         cluster.change(.deleteUser("guest"))
-        for client in clients { #expect(client.hear().first?.hasPrefix("connection.close 320") == true) }
+        for client in clients { #expect(client.read().first?.hasPrefix("connection.close 320") == true) }
     }
 
     @Test func connectionLimitAppliesAcrossLoops() {
@@ -107,13 +107,13 @@ import Topology
         refused.send(.connectionTuneOk(ConnectionTuneOk(channelMax: 9, frameMax: 8_192, heartbeat: 0)), channel: 0)
         refused.send(.connectionOpen(ConnectionOpen()), channel: 0)
         #expect(
-            refused.hear().last
+            refused.read().last
                 == "connection.close 530 NOT_ALLOWED - connection refused: node connection limit (2) is reached")
         refused.disconnect()
         clients[0].disconnect()
         let next = TestClient.open(cluster, loop: 2)
         next.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
-        #expect(next.hear() == ["declare-ok q 0 0"])
+        #expect(next.read() == ["declare-ok q 0 0"])
         // 100 connections over the limit are accepted so that they can be sent the error. Further ones are not.
         let more = (0..<101).map { _ in TestClient(cluster) }
         #expect(more.map { $0.connection == nil } == Array(repeating: false, count: 100) + [true])
@@ -135,7 +135,7 @@ import Topology
         cluster[1].setNeedsFlush()
         cluster.run()
         #expect(cluster.queue("q")?.machine.messagesReady == 10)
-        #expect(cluster[1].mostForwarded > 700_000 && cluster[1].mostForwarded < 1_701_000)
+        #expect(cluster[1].maxForwarded > 700_000 && cluster[1].maxForwarded < 1_701_000)
     }
 
     @Test func everyLoopKnowsOfALostDataLink() {
@@ -166,31 +166,31 @@ import Topology
         for (client, queue) in [(stalled, "q"), (other, "other")] {
             client.send(.queueDeclare(QueueDeclare(queue: queue, durable: true)))
             consume(client, queue, "c")
-            _ = client.hear()
+            _ = client.read()
         }
         cluster[1].stalledLoop = 1
         let body = String(repeating: "x", count: 1 << 20)
         for _ in 0..<14 { publisher.publish(body, key: "q", frameMax: 131_072) }
         #expect(try #require(cluster.queue("q")).sentBytes < 9 << 20)
         publisher.publish("m", key: "other")
-        #expect(other.hear() == ["deliver c 1 [m]"])
+        #expect(other.read() == ["deliver c 1 [m]"])
         cluster[1].stalledLoop = nil
-        #expect(stalled.hear().count == 14)
+        #expect(stalled.read().count == 14)
     }
 
     /// A client that is told of a new queue may use it at once through a connection on any loop.
     @Test func changeIsAcknowledgedAfterAllLoopsHaveAppliedIt() {
         let cluster = TestCluster(loops: 3)
         var isAnswered = false
-        cluster[1].brokers.receive(.topologyStepped([]))
-        cluster[1].brokers.whenAllApplied { isAnswered = true }
-        cluster[1].brokers.flush()
+        cluster[1].gateways.receive(.topologyStepped([]))
+        cluster[1].gateways.whenAllApplied { isAnswered = true }
+        cluster[1].gateways.flush()
         #expect(!isAnswered)
         cluster.run()
         #expect(isAnswered)
         // Nothing would cause another flush now, so an answer must not wait for one.
         isAnswered = false
-        cluster[1].brokers.whenAllApplied { isAnswered = true }
+        cluster[1].gateways.whenAllApplied { isAnswered = true }
         #expect(isAnswered)
     }
 }

@@ -67,7 +67,7 @@ import Testing
     private func start(_ cluster: TestCluster) -> TestClient {
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
-        _ = client.hear()
+        _ = client.read()
         return client
     }
 
@@ -146,10 +146,10 @@ import Testing
         let client = start(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
         client.publish("first", key: "q")
-        #expect(client.hear() == ["confirm.select-ok", "ack 1"])
+        #expect(client.read() == ["confirm.select-ok", "ack 1"])
         let group = try #require(cluster.group("q"))
         let queue = try #require(cluster.queue("q"))
-        queue.losesAnswers = true
+        queue.dropsReplies = true
         var published = 1
         while client.isReading && published < 100 {
             begin(client, size: 1 << 20)
@@ -159,10 +159,10 @@ import Testing
         #expect(published == 9)
         #expect(queue.machine.messagesReady == published)
         cluster.depose(group)
-        #expect(client.hear() == [] && !client.isReading)
-        queue.losesAnswers = false
+        #expect(client.read() == [] && !client.isReading)
+        queue.dropsReplies = false
         cluster.elect(NodeID(2), group)
-        #expect(client.hear() == ["ack \(published) multiple"])
+        #expect(client.read() == ["ack \(published) multiple"])
         #expect(client.isReading)
         #expect(queue.machine.messagesReady == published)
     }
@@ -173,7 +173,7 @@ import Testing
         let client = start(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
         client.publish("first", key: "q")
-        #expect(client.hear() == ["confirm.select-ok", "ack 1"])
+        #expect(client.read() == ["confirm.select-ok", "ack 1"])
         let group = try #require(cluster.group("q"))
         cluster.depose(group)
         var published = 1
@@ -182,9 +182,9 @@ import Testing
             finish(client, size: 1 << 20)
             published += 1
         }
-        #expect(published == 9 && client.hear() == [])
+        #expect(published == 9 && client.read() == [])
         cluster.elect(NodeID(2), group)
-        #expect(client.hear() == ["ack \(published) multiple"])
+        #expect(client.read() == ["ack \(published) multiple"])
         #expect(client.isReading)
         #expect(cluster.queue("q")?.machine.messagesReady == published)
     }

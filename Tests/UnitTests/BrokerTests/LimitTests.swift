@@ -9,7 +9,7 @@ import Topology
 @Suite struct LimitTests {
     private func connect(_ cluster: TestCluster, node: Int = 1, loop: Int = 0) -> TestClient {
         let client = TestClient(cluster, node: node, loop: loop)
-        client.shakeHands()
+        client.handshake()
         return client
     }
 
@@ -59,16 +59,16 @@ import Topology
         for number in 1...2 as ClosedRange<UInt16> { client.send(.channelOpen(ChannelOpen()), channel: number) }
         client.send(.channelClose(ChannelClose(replyCode: 200, classID: 0, methodID: 0)), channel: 2)
         client.send(.channelOpen(ChannelOpen()), channel: 3)
-        _ = client.hear()
+        _ = client.read()
         client.send(.channelOpen(ChannelOpen()), channel: 4)
         #expect(
-            client.hear() == [
+            client.read() == [
                 "connection.close 530 NOT_ALLOWED - number of channels opened for user 'guest' has reached the maximum "
                     + "allowed user limit of 2"
             ])
         let other = connect(cluster)
         other.send(.channelOpen(ChannelOpen()), channel: 1)
-        #expect(other.hear() == ["channel.open-ok"])
+        #expect(other.read() == ["channel.open-ok"])
     }
 
     @Test func topicPermissionsAreCheckedOnPublishAndBind() {
@@ -76,16 +76,16 @@ import Topology
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         client.publish("1", exchange: "amq.topic", key: "other")
-        #expect(client.hear() == ["declare-ok q 0 0"])
+        #expect(client.read() == ["declare-ok q 0 0"])
         cluster.change(
             .setTopicPermissions(user: "guest", vhost: "/", exchange: "amq.topic", write: "^a\\.", read: "^b"))
         client.publish("2", exchange: "amq.topic", key: "a.b")
         client.send(.queueBind(QueueBind(queue: "q", exchange: "amq.topic", routingKey: "b.#")))
         client.send(.queueBind(QueueBind(queue: "q", exchange: "amq.direct", routingKey: "c")))
-        #expect(client.hear() == ["queue.bind-ok", "queue.bind-ok"])
+        #expect(client.read() == ["queue.bind-ok", "queue.bind-ok"])
         client.publish("3", exchange: "amq.topic", key: "other")
         #expect(
-            client.hear() == [
+            client.read() == [
                 "channel.close 403 ACCESS_REFUSED - write access to topic 'other' in exchange 'amq.topic' in vhost '/' "
                     + "refused for user 'guest'"
             ])
@@ -95,7 +95,7 @@ import Topology
         let cluster = TestCluster()
         let client = TestClient.open(cluster)
         for name in ["a", "b"] { client.send(.queueDeclare(QueueDeclare(queue: name, durable: true))) }
-        _ = client.hear()
+        _ = client.read()
         var properties = BasicProperties()
         properties.headers = ["BCC": .array(["b"]), "n": 1]
         properties.messageID = "m"
@@ -103,7 +103,7 @@ import Topology
         properties.headers = ["n": 1]
         for name in ["a", "b"] {
             client.send(.basicGet(BasicGet(queue: name, noAck: true)))
-            #expect(client.hearProperties().last == properties)
+            #expect(client.readProperties().last == properties)
         }
     }
 
@@ -115,7 +115,7 @@ import Topology
         func type(_ queue: String) -> TopologyValue? {
             client.send(.queueDeclare(QueueDeclare(queue: queue, durable: true)))
             client.send(.queueDeclare(QueueDeclare(queue: queue, durable: true)))
-            #expect(client.hear() == ["declare-ok \(queue) 0 0", "declare-ok \(queue) 0 0"])
+            #expect(client.read() == ["declare-ok \(queue) 0 0", "declare-ok \(queue) 0 0"])
             return cluster[1].topology.queue(queue, vhost: "/")?.arguments["x-queue-type"]
         }
         #expect(type("a") == .string("classic"))

@@ -70,11 +70,11 @@ import Testing
         let cluster = TestCluster()
         func logIn(_ password: String) -> Bool {
             let client = TestClient(cluster)
-            client.shakeHands(password: password)
+            client.handshake(password: password)
             defer { client.disconnect() }
             return !client.isClosed
         }
-        for number in 0...LoginThrottle.freeGuesses { #expect(!logIn("wrong \(number)")) }
+        for number in 0...LoginThrottle.allowedFailures { #expect(!logIn("wrong \(number)")) }
         #expect(!logIn("guest"))
         cluster.tick(1_100)
         #expect(logIn("guest"))

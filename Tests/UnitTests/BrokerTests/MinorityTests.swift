@@ -13,7 +13,7 @@ import Topology
         var status = status
         if wasSkipped { status.skippedThrough = cluster[1].topology.lastApplied }
         cluster[1].isLeasePinned = true
-        cluster[1].brokers.setLease(status)
+        cluster[1].gateways.setLease(status)
         cluster[1].runLoops()
         cluster.run()
     }
@@ -23,12 +23,12 @@ import Topology
         let client = TestClient.open(cluster, loop: loop)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         client.send(.confirmSelect(ConfirmSelect()))
-        _ = client.hear()
+        _ = client.read()
         set(LeaseStatus(expiry: .zero), in: cluster)
         client.publish("a", key: "q")
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         set(LeaseStatus(), in: cluster)
-        #expect(client.hear() == ["ack 1"])
+        #expect(client.read() == ["ack 1"])
     }
 
     /// Returns a client that has declared the queues `old` and `new`. Only `old` is bound, to `amq.fanout`, and that
@@ -38,7 +38,7 @@ import Topology
         for name in ["old", "new"] { client.send(.queueDeclare(QueueDeclare(queue: name, durable: true))) }
         client.send(.queueBind(QueueBind(queue: "old", exchange: "amq.fanout")))
         client.send(.exchangeBind(ExchangeBind(destination: "amq.direct", source: "amq.fanout")))
-        _ = client.hear()
+        _ = client.read()
         return client
     }
 
@@ -48,16 +48,16 @@ import Topology
         let binder = openBinder(cluster)
         let client = TestClient.open(cluster, loop: loop)
         client.send(.confirmSelect(ConfirmSelect()))
-        _ = client.hear()
+        _ = client.read()
         set(LeaseStatus(expiry: .zero), in: cluster)
         client.publish("a", exchange: "amq.fanout", key: "")
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         binder.send(.queueBind(QueueBind(queue: "new", exchange: source)))
-        #expect(binder.hear() == ["queue.bind-ok"])
+        #expect(binder.read() == ["queue.bind-ok"])
         set(LeaseStatus(), in: cluster)
-        #expect(client.hear() == [source == "amq.headers" ? "ack 1" : "nack 1"])
+        #expect(client.read() == [source == "amq.headers" ? "ack 1" : "nack 1"])
         client.publish("b", exchange: "amq.fanout", key: "")
-        #expect(client.hear() == ["ack 2"])
+        #expect(client.read() == ["ack 2"])
     }
 
     @Test(arguments: [false, true]) func missedNodeLocalQueueCausesANackOnlyViaANewExchangeBinding(isDirect: Bool) {
@@ -65,16 +65,16 @@ import Topology
         let binder = openBinder(cluster)
         let client = TestClient.open(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
-        _ = client.hear()
+        _ = client.read()
         set(LeaseStatus(expiry: .zero), in: cluster)
         client.publish("a", exchange: "amq.fanout", key: "k")
         binder.send(.queueDeclare(QueueDeclare(queue: "q", exclusive: true)))
         binder.send(.queueBind(QueueBind(queue: "q", exchange: isDirect ? "amq.fanout" : "amq.topic", routingKey: "k")))
         let source = isDirect ? "amq.headers" : "amq.fanout"
         binder.send(.exchangeBind(ExchangeBind(destination: "amq.topic", source: source)))
-        _ = binder.hear()
+        _ = binder.read()
         set(LeaseStatus(), in: cluster)
-        #expect(client.hear() == [isDirect ? "ack 1" : "nack 1"])
+        #expect(client.read() == [isDirect ? "ack 1" : "nack 1"])
     }
 
     @Test func randomExchangeDoesNotNackBecauseOfAnUnrelatedBinding() {
@@ -83,12 +83,12 @@ import Topology
         client.send(.exchangeDeclare(ExchangeDeclare(exchange: "dice", type: "x-random")))
         for name in ["old", "new"] { client.send(.queueBind(QueueBind(queue: name, exchange: "dice"))) }
         client.send(.confirmSelect(ConfirmSelect()))
-        _ = client.hear()
+        _ = client.read()
         set(LeaseStatus(expiry: .zero), in: cluster)
         for _ in 0..<20 { client.publish("a", exchange: "dice", key: "") }
         TestClient.open(cluster).send(.queueBind(QueueBind(queue: "new", exchange: "amq.topic")))
         set(LeaseStatus(), in: cluster)
-        let answers = client.hear()
+        let answers = client.read()
         #expect(!answers.isEmpty && answers.allSatisfy { $0.hasPrefix("ack") })
     }
 
@@ -98,15 +98,15 @@ import Topology
         binder.send(.queueBind(QueueBind(queue: "new", exchange: "amq.headers", arguments: ["kind": true])))
         let client = TestClient.open(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
-        _ = client.hear()
+        _ = client.read()
         set(LeaseStatus(expiry: .zero), in: cluster)
         var properties = BasicProperties()
         properties.headers = ["kind": true]
         client.publish("a", exchange: "amq.fanout", key: "", properties: properties)
         binder.send(.exchangeBind(ExchangeBind(destination: "amq.headers", source: "amq.fanout")))
-        _ = binder.hear()
+        _ = binder.read()
         set(LeaseStatus(), in: cluster)
-        #expect(client.hear() == ["nack 1"])
+        #expect(client.read() == ["nack 1"])
     }
 
     @Test(arguments: [false, true]) func aTransactionFailsIfItMayHaveMissedABinding(hasLease: Bool) {
@@ -116,24 +116,24 @@ import Topology
         client.send(.txSelect(TxSelect()))
         if !hasLease { set(LeaseStatus(expiry: .zero), in: cluster) }
         client.publish("a", exchange: "amq.fanout", key: "")
-        _ = client.hear()
+        _ = client.read()
         binder.send(.queueBind(QueueBind(queue: "new", exchange: "amq.fanout")))
-        _ = binder.hear()
+        _ = binder.read()
         set(LeaseStatus(), in: cluster)
         client.send(.txCommit(TxCommit()))
-        #expect(client.hear().first?.hasPrefix(hasLease ? "tx.commit-ok" : "channel.close 406") == true)
+        #expect(client.read().first?.hasPrefix(hasLease ? "tx.commit-ok" : "channel.close 406") == true)
     }
 
     @Test(arguments: ["new", "unknown"]) func publishWithAnUnknownCCQueueNeedsAMetadataCheck(copy: String) {
         let cluster = TestCluster()
         let client = openBinder(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
-        _ = client.hear()
+        _ = client.read()
         cluster[1].isCurrent = { false }
         var properties = BasicProperties()
         properties.headers = ["CC": .array([.longString(Bytes(copy))])]
         client.publish("a", key: "old", properties: properties)
-        #expect(client.hear() == [copy == "new" ? "ack 1" : "nack 1"])
+        #expect(client.read() == [copy == "new" ? "ack 1" : "nack 1"])
     }
 
     @Test func aMessageIsNotRefusedIfTheBindingHasWaitedForItsNode() {
@@ -141,13 +141,13 @@ import Topology
         let binder = openBinder(cluster)
         let client = TestClient.open(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
-        _ = client.hear()
+        _ = client.read()
         set(LeaseStatus(expiry: .zero), in: cluster, wasSkipped: false)
         client.publish("a", exchange: "amq.fanout", key: "")
         binder.send(.queueBind(QueueBind(queue: "new", exchange: "amq.fanout")))
-        _ = binder.hear()
+        _ = binder.read()
         set(LeaseStatus(), in: cluster, wasSkipped: false)
-        #expect(client.hear() == ["ack 1"])
+        #expect(client.read() == ["ack 1"])
     }
 
     @Test(arguments: [false, true]) func anExchangeWithOnlyNodeLocalQueuesConfirmsWithALease(isBound: Bool) {
@@ -157,15 +157,15 @@ import Topology
         client.send(.queueDeclare(QueueDeclare(queue: "q", exclusive: true)))
         client.send(.queueBind(QueueBind(queue: "q", exchange: "amq.direct", routingKey: "k")))
         client.send(.confirmSelect(ConfirmSelect()))
-        _ = client.hear()
+        _ = client.read()
         set(LeaseStatus(expiry: .zero), in: cluster)
         client.publish("a", exchange: "amq.direct", key: "k")
         client.publish("b", key: "q")
-        #expect(client.hear() == ["ack 2"])
+        #expect(client.read() == ["ack 2"])
         if isBound { binder.send(.queueBind(QueueBind(queue: "new", exchange: "amq.direct", routingKey: "k"))) }
-        _ = binder.hear()
+        _ = binder.read()
         set(LeaseStatus(), in: cluster)
-        #expect(client.hear() == [isBound ? "nack 1" : "ack 1"])
+        #expect(client.read() == [isBound ? "nack 1" : "ack 1"])
     }
 
     @Test(arguments: [false, true]) func aMessageForTheBridgeIsConfirmedWithALease(isBound: Bool) {
@@ -175,14 +175,14 @@ import Topology
         let binder = openBinder(cluster)
         let client = TestClient.open(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
-        _ = client.hear()
+        _ = client.read()
         set(LeaseStatus(expiry: .zero), in: cluster)
         client.publish("a", exchange: "amq.topic", key: "k")
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         if isBound { binder.send(.queueBind(QueueBind(queue: "new", exchange: "amq.topic", routingKey: "k"))) }
-        _ = binder.hear()
+        _ = binder.read()
         set(LeaseStatus(), in: cluster)
-        #expect(client.hear() == [isBound ? "nack 1" : "ack 1"])
+        #expect(client.read() == [isBound ? "nack 1" : "ack 1"])
     }
 
     @Test func commitThatMissedABindingDoesNotApplyItsAcks() {
@@ -192,22 +192,22 @@ import Topology
         client.publish("original", key: "old")
         client.send(.basicGet(BasicGet(queue: "old")))
         client.send(.txSelect(TxSelect()))
-        _ = client.hear()
+        _ = client.read()
         set(LeaseStatus(expiry: .zero), in: cluster)
         cluster[1].heldRequests = []
         client.publish("copy", exchange: "amq.fanout", key: "")
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
         client.send(.txCommit(TxCommit()))
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         let checks = cluster[1].heldRequests ?? []
         cluster[1].heldRequests = nil
         binder.send(.queueBind(QueueBind(queue: "new", exchange: "amq.fanout")))
-        _ = binder.hear()
+        _ = binder.read()
         for answer in checks { answer(true) }
         set(LeaseStatus(), in: cluster)
-        #expect(client.hear().first?.hasPrefix("channel.close 406") == true)
+        #expect(client.read().first?.hasPrefix("channel.close 406") == true)
         binder.send(.queueDeclare(QueueDeclare(queue: "old", durable: true)))
-        #expect(binder.hear() == ["declare-ok old 1 0"])
+        #expect(binder.read() == ["declare-ok old 1 0"])
     }
 
     @Test func aNodeLocalQueueNeedsNoLease() {
@@ -215,10 +215,10 @@ import Topology
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", exclusive: true)))
         client.send(.confirmSelect(ConfirmSelect()))
-        _ = client.hear()
+        _ = client.read()
         set(LeaseStatus(expiry: .zero), in: cluster)
         client.publish("a", key: "q")
-        #expect(client.hear() == ["ack 1"])
+        #expect(client.read() == ["ack 1"])
     }
 
     @Test(arguments: [0, 1]) func onlyDeclarationsOfTheDeletedNameWaitForTheFence(loop: Int) {
@@ -228,13 +228,13 @@ import Topology
         clients[0].send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         clients[0].send(.queueDelete(QueueDelete(queue: "q")))
         clients[0].send(.queueDeclare(QueueDeclare(queue: "other", durable: true)))
-        #expect(clients[0].hear() == ["declare-ok q 0 0", "delete-ok 0", "declare-ok other 0 0"])
+        #expect(clients[0].read() == ["declare-ok q 0 0", "delete-ok 0", "declare-ok other 0 0"])
         for client in clients {
             client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
-            #expect(client.hear() == [])
+            #expect(client.read() == [])
         }
         set(LeaseStatus(), in: cluster)
-        for client in clients { #expect(client.hear() == ["declare-ok q 0 0"]) }
+        for client in clients { #expect(client.read() == ["declare-ok q 0 0"]) }
     }
 
     @Test(arguments: [0, 1]) func connectionStaysBlockedUntilQuorumReturnsAndAlarmsClear(loop: Int) {
@@ -244,7 +244,7 @@ import Topology
         let client = TestClient.open(cluster, loop: loop, properties: blockable)
         let withoutCapability = TestClient.open(cluster, loop: loop)
         set(LeaseStatus(isInMinority: true), in: cluster)
-        #expect(client.hear() == ["connection.blocked"] && client.isReading)
+        #expect(client.read() == ["connection.blocked"] && client.isReading)
         cluster[1].gateway.alarms.observe(ResourceReading(memoryUsed: 10, diskFree: 10))
         cluster[1].runLoops()
         client.publish("a", key: "nowhere")
@@ -252,16 +252,16 @@ import Topology
         set(LeaseStatus(isInMinority: true), in: cluster)
         cluster[1].gateway.alarms.observe(ResourceReading(memoryUsed: 10, diskFree: 10_000))
         cluster[1].runLoops()
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         set(LeaseStatus(), in: cluster)
-        #expect(client.hear() == ["connection.unblocked"] && withoutCapability.hear() == [])
+        #expect(client.read() == ["connection.unblocked"] && withoutCapability.read() == [])
     }
 
     @Test func minorityNodeDisconnectsRemoteShovels() {
         let cluster = TestCluster()
         let shovel = TestClient.open(cluster, properties: ["product": "Warren", "connection_name": "Shovel s"])
         set(LeaseStatus(isInMinority: true), in: cluster)
-        #expect(shovel.hear().first?.hasPrefix("connection.close 320") == true)
+        #expect(shovel.read().first?.hasPrefix("connection.close 320") == true)
     }
 
     @Test(arguments: [false, true]) func deletingAPolicyCanActivateAnAlternateExchange(hasAlternate: Bool) {
@@ -276,12 +276,12 @@ import Topology
         put("first", ["max-length": .int(1)])
         if hasAlternate { put("second", ["alternate-exchange": .string("amq.topic")]) }
         client.send(.confirmSelect(ConfirmSelect()))
-        _ = client.hear()
+        _ = client.read()
         set(LeaseStatus(expiry: .zero), in: cluster)
         client.publish("a", exchange: "amq.fanout", key: "")
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         cluster.change(.deletePolicy(.user, vhost: "/", name: "first"))
         set(LeaseStatus(), in: cluster)
-        #expect(client.hear() == [hasAlternate ? "nack 1" : "ack 1"])
+        #expect(client.read() == [hasAlternate ? "nack 1" : "ack 1"])
     }
 }

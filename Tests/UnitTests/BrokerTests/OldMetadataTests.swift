@@ -19,7 +19,7 @@ import Topology
         other.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         other.send(.exchangeDeclare(ExchangeDeclare(exchange: "x", durable: true)))
         other.send(.queueBind(QueueBind(queue: "q", exchange: "x", routingKey: "k")))
-        #expect(other.hear() == ["declare-ok q 0 0", "exchange.declare-ok", "queue.bind-ok"])
+        #expect(other.read() == ["declare-ok q 0 0", "exchange.declare-ok", "queue.bind-ok"])
         cluster[2].pinnedTopology = old
         cluster[2].isCurrent = {
             cluster[2].pinnedTopology = nil
@@ -38,7 +38,7 @@ import Topology
     func staleNodeFindsNewQueuesAndExchanges(method: Method, answer: String) {
         let (_, client) = start()
         client.send(method)
-        #expect(client.hear() == [answer])
+        #expect(client.read() == [answer])
     }
 
     /// The queue `q` was deleted and declared again, but node 2 still has the old queue in its metadata.
@@ -49,11 +49,11 @@ import Topology
         let other = TestClient.open(cluster, node: 1)
         let client = TestClient.open(cluster, node: 2)
         other.send(.queueDeclare(QueueDeclare(queue: "q", durable: true, exclusive: exclusive)))
-        #expect(other.hear() == ["declare-ok q 0 0"])
+        #expect(other.read() == ["declare-ok q 0 0"])
         let (old, group) = (cluster[2].topology, cluster.group("q"))
         other.send(.queueDelete(QueueDelete(queue: "q")))
         other.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
-        #expect(other.hear() == ["delete-ok 0", "declare-ok q 0 0"])
+        #expect(other.read() == ["delete-ok 0", "declare-ok q 0 0"])
         cluster[2].pinnedTopology = old
         cluster[2].isCurrent = {
             cluster[2].pinnedTopology = nil
@@ -71,19 +71,19 @@ import Topology
     func staleNodeFindsARecreatedQueue(method: Method, answer: String) throws {
         let (cluster, client, old) = startWithRecreatedQueue()
         client.send(method)
-        #expect(client.hear() == [])
-        cluster[2].brokers.receive(.leaderMessage(.groupGone, group: try #require(old), from: NodeID(1), loop: nil))
-        #expect(client.hear() == [answer])
+        #expect(client.read() == [])
+        cluster[2].gateways.receive(.leaderMessage(.groupGone, group: try #require(old), from: NodeID(1), loop: nil))
+        #expect(client.read() == [answer])
         // The deleted queue was exclusive to another connection.
         let (_, another, _) = startWithRecreatedQueue(exclusive: true)
         another.send(method)
-        #expect(another.hear() == [answer])
+        #expect(another.read() == [answer])
     }
 
     @Test func staleNodeDeletesARecreatedQueue() {
         let (cluster, client, _) = startWithRecreatedQueue()
         client.send(.queueDelete(QueueDelete(queue: "q")))
-        #expect(client.hear() == ["delete-ok 0"])
+        #expect(client.read() == ["delete-ok 0"])
         #expect(cluster[1].topology.queue("q", vhost: "/") == nil)
     }
 
@@ -97,21 +97,21 @@ import Topology
             return isConfirmed
         }
         client.send(.basicGet(BasicGet(queue: "q")))
-        cluster[2].brokers.receive(.leaderMessage(.groupGone, group: try #require(old), from: NodeID(1), loop: nil))
-        #expect(client.hear() == ["channel.close 404 NOT_FOUND - no queue 'q' in vhost '/'"])
+        cluster[2].gateways.receive(.leaderMessage(.groupGone, group: try #require(old), from: NodeID(1), loop: nil))
+        #expect(client.read() == ["channel.close 404 NOT_FOUND - no queue 'q' in vhost '/'"])
     }
 
     @Test func staleNodeDeletesANewQueue() {
         let (cluster, client) = start()
         client.send(.queueDelete(QueueDelete(queue: "q")))
-        #expect(client.hear() == ["delete-ok 0"])
+        #expect(client.read() == ["delete-ok 0"])
         #expect(cluster[1].topology.queue("q", vhost: "/") == nil)
     }
 
     @Test func staleNodeRoutesThroughANewExchange() {
         let (cluster, client) = start()
         client.publish("one", exchange: "x", key: "k")
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         #expect(cluster.queue("q")?.machine.messagesReady == 1)
     }
 
@@ -120,12 +120,12 @@ import Topology
         let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.basicGet(BasicGet(queue: "q")))
-        #expect(client.hear() == ["channel.close 404 NOT_FOUND - no queue 'q' in vhost '/'"])
+        #expect(client.read() == ["channel.close 404 NOT_FOUND - no queue 'q' in vhost '/'"])
         cluster[1].isCurrent = { false }
         let other = TestClient.open(cluster)
         other.send(.basicGet(BasicGet(queue: "q")))
         #expect(
-            other.hear() == [
+            other.read() == [
                 "channel.close 541 INTERNAL_ERROR - the cluster's metadata has no leader, or the leader did not "
                     + "respond in time"
             ])
@@ -136,7 +136,7 @@ import Topology
         let cluster = TestCluster(nodes: 3, registered: 1)
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
-        #expect(client.hear() == ["declare-ok q 0 0"])
+        #expect(client.read() == ["declare-ok q 0 0"])
         #expect(cluster[1].topology.queue("q", vhost: "/")?.members == [NodeID(1), NodeID(2), NodeID(3)])
     }
 
@@ -145,20 +145,20 @@ import Topology
         let cluster = TestCluster(nodes: 2)
         let client = TestClient.open(cluster, node: 2)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
-        #expect(client.hear() == ["declare-ok q 0 0"])
+        #expect(client.read() == ["declare-ok q 0 0"])
         let old = cluster[2].topology
         cluster.change(.deleteQueue(vhost: "/", name: "q", expected: nil))
         cluster[2].pinnedTopology = old
         cluster[2].isCurrent = { false }
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         cluster.tick(5_000)
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         cluster[2].isCurrent = {
             cluster[2].pinnedTopology = nil
             return true
         }
         cluster.tick(2_200)
-        #expect(client.hear() == ["declare-ok q 0 0"])
+        #expect(client.read() == ["declare-ok q 0 0"])
         client.publish("one", key: "q")
         #expect(cluster.queue("q")?.machine.messagesReady == 1)
     }
@@ -168,13 +168,13 @@ import Topology
         let client = TestClient.open(cluster)
         let declare = Method.queueDeclare(QueueDeclare(queue: "q", durable: true, arguments: ["x-expires": 60_000]))
         client.send(declare)
-        #expect(client.hear() == ["declare-ok q 0 0"])
+        #expect(client.read() == ["declare-ok q 0 0"])
         let group = try #require(cluster.group("q"))
         cluster.depose(group)
         client.send(declare)
         cluster.tick(5_000)
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         cluster.elect(NodeID(2), group)
-        #expect(client.hear() == ["declare-ok q 0 0"])
+        #expect(client.read() == ["declare-ok q 0 0"])
     }
 }

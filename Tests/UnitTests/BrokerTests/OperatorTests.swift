@@ -11,7 +11,7 @@ import Topology
     private func start(_ cluster: TestCluster) throws -> (client: TestClient, queue: QueueRecord) {
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
-        _ = client.hear()
+        _ = client.read()
         return (client, try #require(cluster[1].topology.queue("q", vhost: "/")))
     }
 
@@ -79,15 +79,15 @@ import Topology
         let (client, record) = try start(cluster)
         let queue = try #require(cluster.queue("q"))
         let other = TestClient.open(cluster, node: 2)
-        queue.unheard = [NodeID(2)]
+        queue.mutedNodes = [NodeID(2)]
         var answers: [UInt64?] = []
         operations(cluster[2]).perform(.purge, on: record.name) { answers.append(try? $0.get()) }
         operations(cluster[2]).deleteQueue(record.name, .ifUnused) { _ in answers.append(nil) }
         other.send(.queuePurge(QueuePurge(queue: "q")))
         cluster.tick(70_000)
-        #expect(other.hear().contains { $0.hasPrefix("channel.close 541") })
+        #expect(other.read().contains { $0.hasPrefix("channel.close 541") })
         client.publish("one", key: "q")
-        queue.unheard = []
+        queue.mutedNodes = []
         cluster.tick(5_000)
         #expect(queue.machine.messagesReady == 1 && !queue.machine.isSealed)
         #expect(answers.isEmpty)
@@ -107,7 +107,7 @@ import Topology
         client.send(.basicReject(BasicReject(deliveryTag: 1, requeue: false)))
         cluster.run()
         let queue = try #require(cluster[1].topology.queue("q", vhost: "/"))
-        #expect(cluster.queue("q")?.machine.unconfirmedLetters == 1)
+        #expect(cluster.queue("q")?.machine.unconfirmedDeadLetters == 1)
         var answers = 0
         operations(cluster[2], within: .seconds(1)).deleteQueue(queue.name, .ifUnused) { _ in answers += 1 }
         cluster[3].gateway.deleter.afterDeadLetters(queue) { answers += 10 }
@@ -151,7 +151,7 @@ import Topology
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "t", autoDelete: true)))
         client.publish("one", key: "t")
-        _ = client.hear()
+        _ = client.read()
         let queue = try #require(cluster[2].topology.queue("t", vhost: "/"))
         var answers: [UInt64?] = []
         operations(cluster[2]).perform(.purge, on: queue.name) { answers.append(try? $0.get()) }

@@ -29,7 +29,7 @@ import Topology
         }
         fanOut("first")
         for name in names { client.send(.queuePurge(QueuePurge(queue: name))) }
-        _ = client.hear()
+        _ = client.read()
         return names
     }
 
@@ -40,12 +40,12 @@ import Topology
     }
 
     private func withholdAnswers(of names: [String]) {
-        for name in names { cluster.queue(name)?.losesAnswers = true }
+        for name in names { cluster.queue(name)?.dropsReplies = true }
     }
 
     private func releaseAnswers(of names: [String]) {
         for name in names {
-            cluster.queue(name)?.losesAnswers = false
+            cluster.queue(name)?.dropsReplies = false
             if let group = cluster.group(name) { cluster.elect(NodeID(1), group) }
         }
         cluster.run()
@@ -63,7 +63,7 @@ import Topology
         cluster.tick(61_000)
         releaseAnswers(of: names)
         #expect(ready(names) == names.map { _ in 2 })
-        #expect(client.hear().last { $0 != "heartbeat" }?.hasPrefix("ack 2") == true)
+        #expect(client.read().last { $0 != "heartbeat" }?.hasPrefix("ack 2") == true)
         #expect(client.isReading)
     }
 
@@ -99,7 +99,7 @@ import Topology
         client.send(.txCommit(TxCommit()))
         #expect(Set(ready(names)) == [0, 9])
         releaseAnswers(of: names)
-        #expect(client.hear() == ["tx.select-ok", "tx.commit-ok"])
+        #expect(client.read() == ["tx.select-ok", "tx.commit-ok"])
         #expect(ready(names) == names.map { _ in 9 })
         #expect(names.allSatisfy { cluster.queue($0)?.log.contains { $0.bodies.count >= 900_000 } == true })
     }
@@ -119,7 +119,7 @@ import Topology
         releaseAnswers(of: names)
         #expect(ready(names) == names.map { _ in 1 })
         if isClean {
-            #expect(client.hear().last == "connection.close-ok")
+            #expect(client.read().last == "connection.close-ok")
         } else {
             #expect(cluster[1].gateway.connectionSnapshots().isEmpty)
         }
@@ -142,7 +142,7 @@ import Topology
         cluster.expire(NodeID(1), at: "q19")
         cluster.run()
         releaseAnswers(of: names)
-        #expect(client.hear() == ["ack 1"])
+        #expect(client.read() == ["ack 1"])
         #expect(ready(names) == names.map { _ in 1 })
     }
 
@@ -165,7 +165,7 @@ import Topology
         cluster.run()
         let reader = TestClient.open(cluster)
         reader.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "c", noAck: true, noWait: true)))
-        let isComplete = reader.hear() == (0..<6_000).map { "deliver c \($0 + 1) [\($0)]" }
+        let isComplete = reader.read() == (0..<6_000).map { "deliver c \($0 + 1) [\($0)]" }
         #expect(isComplete)
         #expect(cluster[1].gateway.connectionSnapshots().count == (thenDisconnects ? 1 : 2))
     }
@@ -173,8 +173,8 @@ import Topology
     @Test func manyExclusiveQueuesAreDeletedInSeveralSteps() {
         for number in 0..<600 { client.send(.queueDeclare(QueueDeclare(queue: "e\(number)", exclusive: true))) }
         client.send(.connectionClose(ConnectionClose(replyCode: 200, classID: 0, methodID: 0)), channel: 0)
-        #expect(client.hear().last == "connection.close-ok")
+        #expect(client.read().last == "connection.close-ok")
         #expect(cluster[1].topology.queues.isEmpty)
-        #expect(cluster[1].mostChangesAtOnce <= 256)
+        #expect(cluster[1].maxChangesPerTurn <= 256)
     }
 }

@@ -41,7 +41,7 @@ import Topology
         var received: [String] = []
         for _ in 0..<30 {
             #expect(slow.waitingBytes < 180_000)
-            received += slow.hear()
+            received += slow.read()
             slow.connection.becameWritable()
             cluster.run()
         }
@@ -70,7 +70,7 @@ import Topology
         _ = try start()
         publisher.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "quick")))
         for number in 201...210 { publisher.publish("\(number) x", key: "q") }
-        #expect(numbers(publisher.hear()).suffix(10) == Array(201...210))
+        #expect(numbers(publisher.read()).suffix(10) == Array(201...210))
     }
 
     @Test func pausedConsumersChannelStillReceivesConfirms() throws {
@@ -78,14 +78,14 @@ import Topology
         slow.send(.confirmSelect(ConfirmSelect()))
         slow.publish("201 x", key: "q")
         #expect(queue.sentBytes < 50_000)
-        #expect(slow.hear().contains("ack 1"))
+        #expect(slow.read().contains("ack 1"))
     }
 
     @Test(arguments: [false, true]) func unsentMessagesAreRequeuedWhenTheConsumerEnds(disconnects: Bool) throws {
         let queue = try start()
         if disconnects { slow.disconnect() } else { slow.send(.basicCancel(BasicCancel(consumerTag: "slow"))) }
         #expect(queue.sentBytes < 50_000)
-        let kept = disconnects ? 0 : numbers(slow.hear()).count
+        let kept = disconnects ? 0 : numbers(slow.read()).count
         #expect(queue.machine.messagesUnacknowledged == kept && queue.machine.messagesReady == 200 - kept)
     }
 }

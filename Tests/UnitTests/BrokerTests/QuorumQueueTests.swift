@@ -12,7 +12,7 @@ import Topology
     private func start(_ cluster: TestCluster, node: Int = 1, properties: FieldTable = [:]) -> TestClient {
         let client = TestClient.open(cluster, node: node, properties: properties)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true, arguments: ["x-queue-type": "quorum"])))
-        _ = client.hear()
+        _ = client.read()
         return client
     }
 
@@ -24,20 +24,20 @@ import Topology
         let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
-        #expect(client.hear() == ["declare-ok q 0 0"])
+        #expect(client.read() == ["declare-ok q 0 0"])
         client.publish("one", key: "q")
         consume(client, noAck: false)
         client.publish("two", key: "q")
-        _ = client.hear()
+        _ = client.read()
         client.send(.basicCancel(BasicCancel(consumerTag: "c")))
         client.publish("three", key: "q")
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
-        #expect(client.hear() == ["cancel-ok c", "declare-ok q 1 0"])
+        #expect(client.read() == ["cancel-ok c", "declare-ok q 1 0"])
         client.send(.queueDeclare(QueueDeclare(queue: "q", passive: true)))
-        #expect(client.hear() == ["declare-ok q 1 0"])
+        #expect(client.read() == ["declare-ok q 1 0"])
         client.send(.queueDeclare(QueueDeclare(queue: "q")))
         #expect(
-            client.hear() == [
+            client.read() == [
                 "channel.close 406 PRECONDITION_FAILED - inequivalent arg 'durable' for queue 'q' in vhost '/': "
                     + "received 'false' but current is 'true'"
             ])
@@ -47,7 +47,7 @@ import Topology
         let cluster = TestCluster()
         let client = start(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
-        #expect(client.hear() == ["confirm.select-ok"])
+        #expect(client.read() == ["confirm.select-ok"])
         var batch: [UInt8] = []
         for number in 1...3 {
             var writer = ByteWriter()
@@ -60,7 +60,7 @@ import Topology
             batch += writer.take().toArray()
         }
         client.sendBytes(batch)
-        #expect(client.hear() == ["ack 3 multiple"])
+        #expect(client.read() == ["ack 3 multiple"])
         #expect(cluster.queue("q")?.machine.messagesReady == 3)
     }
 
@@ -69,7 +69,7 @@ import Topology
         let client = start(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
         client.publish("one", key: "q")
-        #expect(client.hear() == ["confirm.select-ok", "ack 1"])
+        #expect(client.read() == ["confirm.select-ok", "ack 1"])
         guard let group = cluster.group("q") else {
             Issue.record("no queue")
             return
@@ -77,9 +77,9 @@ import Topology
         cluster.depose(group)
         client.publish("two", key: "q")
         client.publish("three", key: "q")
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         cluster.elect(NodeID(1), group)
-        #expect(client.hear() == ["ack 3 multiple"])
+        #expect(client.read() == ["ack 3 multiple"])
         #expect(cluster.queue("q")?.machine.messagesReady == 3)
     }
 
@@ -88,13 +88,13 @@ import Topology
         let client = start(cluster)
         for body in ["a", "b", "c"] { client.publish(body, key: "q") }
         consume(client)
-        #expect(client.hear() == ["consume-ok c", "deliver c 1 [a]", "deliver c 2 [b]", "deliver c 3 [c]"])
+        #expect(client.read() == ["consume-ok c", "deliver c 1 [a]", "deliver c 2 [b]", "deliver c 3 [c]"])
         #expect(cluster.queue("q")?.machine.messagesUnacknowledged == 3)
         client.send(.basicAck(BasicAck(deliveryTag: 2, multiple: true)))
-        _ = client.hear()
+        _ = client.read()
         #expect(cluster.queue("q")?.machine.messagesUnacknowledged == 1)
         client.send(.basicAck(BasicAck(deliveryTag: 2)))
-        #expect(client.hear() == ["channel.close 406 PRECONDITION_FAILED - unknown delivery tag 2"])
+        #expect(client.read() == ["channel.close 406 PRECONDITION_FAILED - unknown delivery tag 2"])
         #expect(cluster.queue("q")?.machine.messagesReady == 1)
     }
 
@@ -104,14 +104,14 @@ import Topology
         consume(client, noAck: true)
         client.isWritable = false
         client.publish("a", key: "q")
-        #expect(client.hear() == ["consume-ok c", "deliver c 1 [a]"])
+        #expect(client.read() == ["consume-ok c", "deliver c 1 [a]"])
         #expect(cluster.queue("q")?.machine.messagesUnacknowledged == 1)
         client.isWritable = true
         client.connection.becameWritable()
-        _ = client.hear()
+        _ = client.read()
         #expect(cluster.queue("q")?.machine.messagesUnacknowledged == 0)
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
-        #expect(client.hear() == ["channel.close 406 PRECONDITION_FAILED - unknown delivery tag 1"])
+        #expect(client.read() == ["channel.close 406 PRECONDITION_FAILED - unknown delivery tag 1"])
     }
 
     @Test func respectsThePrefetchCount() {
@@ -120,13 +120,13 @@ import Topology
         client.send(.basicQos(BasicQos(prefetchCount: 2)))
         for body in ["a", "b", "c"] { client.publish(body, key: "q") }
         consume(client)
-        #expect(client.hear() == ["basic.qos-ok", "consume-ok c", "deliver c 1 [a]", "deliver c 2 [b]"])
+        #expect(client.read() == ["basic.qos-ok", "consume-ok c", "deliver c 1 [a]", "deliver c 2 [b]"])
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
-        #expect(client.hear() == ["deliver c 3 [c]"])
+        #expect(client.read() == ["deliver c 3 [c]"])
         client.publish("d", key: "q")
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         client.send(.basicQos(BasicQos(prefetchCount: 3, global: true)))
-        #expect(client.hear() == ["basic.qos-ok", "deliver c 4 [d]"])
+        #expect(client.read() == ["basic.qos-ok", "deliver c 4 [d]"])
     }
 
     @Test func rejectNackAndRecoverRequeueMessages() {
@@ -136,16 +136,16 @@ import Topology
         client.publish("a", key: "q")
         client.publish("b", key: "q")
         consume(client)
-        _ = client.hear()
+        _ = client.read()
         client.send(.basicReject(BasicReject(deliveryTag: 1, requeue: true)))
-        let again = client.hear()
+        let again = client.read()
         #expect(again == ["deliver c 2 again [a]"])
         client.send(.basicNack(BasicNack(deliveryTag: 2, requeue: true)))
-        #expect(client.hear() == ["deliver c 3 again [a]"])
+        #expect(client.read() == ["deliver c 3 again [a]"])
         client.send(.basicNack(BasicNack(deliveryTag: 3, requeue: false)))
-        #expect(client.hear() == ["deliver c 4 [b]"])
+        #expect(client.read() == ["deliver c 4 [b]"])
         client.send(.basicRecover(BasicRecover(requeue: true)))
-        #expect(client.hear() == ["basic.recover-ok", "deliver c 5 again [b]"])
+        #expect(client.read() == ["basic.recover-ok", "deliver c 5 again [b]"])
     }
 
     @Test func addsTheDeliveryCountToTheHeaders() {
@@ -157,9 +157,9 @@ import Topology
         properties.correlationID = "id"
         client.publish("a", key: "q", properties: properties)
         consume(client)
-        #expect(client.hearProperties() == [properties])
+        #expect(client.readProperties() == [properties])
         client.send(.basicReject(BasicReject(deliveryTag: 1, requeue: true)))
-        guard let second = client.hearProperties().first else {
+        guard let second = client.readProperties().first else {
             Issue.record("not delivered again")
             return
         }
@@ -174,12 +174,12 @@ import Topology
         let first = start(cluster)
         first.publish("a", key: "q")
         consume(first)
-        _ = first.hear()
+        _ = first.read()
         let second = TestClient.open(cluster)
         consume(second, "d")
-        #expect(second.hear() == ["consume-ok d"])
+        #expect(second.read() == ["consume-ok d"])
         first.disconnect()
-        #expect(second.hear() == ["deliver d 1 again [a]"])
+        #expect(second.read() == ["deliver d 1 again [a]"])
     }
 
     @Test func basicGetReturnsOneMessageAtATime() {
@@ -190,11 +190,11 @@ import Topology
         client.send(.basicGet(BasicGet(queue: "q")))
         client.send(.basicGet(BasicGet(queue: "q", noAck: true)))
         client.send(.basicGet(BasicGet(queue: "q")))
-        #expect(client.hear() == ["get-ok 1 of 1 [a]", "get-ok 2 of 0 [b]", "get-empty"])
+        #expect(client.read() == ["get-ok 1 of 1 [a]", "get-ok 2 of 0 [b]", "get-empty"])
         #expect(cluster.queue("q")?.machine.messagesUnacknowledged == 1)
         client.send(.basicNack(BasicNack(deliveryTag: 1, requeue: true)))
         client.send(.basicGet(BasicGet(queue: "q", noAck: true)))
-        #expect(client.hear() == ["get-ok 3 again of 0 [a]"])
+        #expect(client.read() == ["get-ok 3 again of 0 [a]"])
         #expect(cluster.queue("q")?.machine.messagesUnacknowledged == 0)
     }
 
@@ -210,9 +210,9 @@ import Topology
         client.publish("late", key: "q")
         client.send(.basicGet(BasicGet(queue: "q", noAck: true)))
         client.send(.basicQos(BasicQos(prefetchCount: 5)))
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         cluster.elect(NodeID(1), group)
-        #expect(client.hear() == ["get-empty", "get-ok 1 of 0 [late]", "basic.qos-ok"])
+        #expect(client.read() == ["get-empty", "get-ok 1 of 0 [late]", "basic.qos-ok"])
     }
 
     /// The queue expires this node's sessions. Only a client with a consumer or unsettled messages gets an error.
@@ -223,15 +223,15 @@ import Topology
         client.send(.confirmSelect(ConfirmSelect()))
         client.publish("one", key: "q")
         client.send(.basicGet(BasicGet(queue: "q", noAck: true)))
-        #expect(client.hear() == ["declare-ok q 0 0", "confirm.select-ok", "ack 1", "get-ok 1 of 0 [one]"])
+        #expect(client.read() == ["declare-ok q 0 0", "confirm.select-ok", "ack 1", "get-ok 1 of 0 [one]"])
         cluster.expire(NodeID(1), at: "q")
         cluster.run()
         client.publish("two", key: "q")
-        #expect(client.hear() == ["ack 2"])
+        #expect(client.read() == ["ack 2"])
         client.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "c")))
-        #expect(client.hear() == ["consume-ok c", "deliver c 2 [two]"])
+        #expect(client.read() == ["consume-ok c", "deliver c 2 [two]"])
         cluster.expire(NodeID(1), at: "q")
-        #expect(client.hear().first?.contains("lost contact with this node for too long") == true)
+        #expect(client.read().first?.contains("lost contact with this node for too long") == true)
     }
 
     /// The queue of an earlier `basic.get` is deleted while a second `basic.get` is pending.
@@ -243,16 +243,16 @@ import Topology
             client.publish(name, key: name)
         }
         client.send(.basicGet(BasicGet(queue: "one", noAck: true)))
-        #expect(client.hear() == ["declare-ok one 0 0", "declare-ok two 0 0", "get-ok 1 of 0 [one]"])
+        #expect(client.read() == ["declare-ok one 0 0", "declare-ok two 0 0", "get-ok 1 of 0 [one]"])
         cluster[1].holdsReads = true
         client.send(.basicGet(BasicGet(queue: "two", noAck: true)))
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         cluster.change(.deleteQueue(vhost: "/", name: "one", expected: nil))
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         cluster[1].holdsReads = false
         client.send(.basicQos(BasicQos(prefetchCount: 1)))
         cluster.elect(NodeID(1), try #require(cluster.group("two")))
-        #expect(client.hear() == ["get-ok 2 of 0 [two]", "basic.qos-ok"])
+        #expect(client.read() == ["get-ok 2 of 0 [two]", "basic.qos-ok"])
     }
 
     @Test func operationsOnALeaderlessQueueTimeOut() {
@@ -261,10 +261,10 @@ import Topology
         if let group = cluster.group("q") { cluster.depose(group) }
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         cluster.tick(2_100)
-        #expect(client.hear() == ["declare-ok q 0 0"])
+        #expect(client.read() == ["declare-ok q 0 0"])
         consume(client)
         cluster.tick(61_000)
-        #expect(client.hear().last { $0 != "heartbeat" }?.hasPrefix("channel.close 541 INTERNAL_ERROR") == true)
+        #expect(client.read().last { $0 != "heartbeat" }?.hasPrefix("channel.close 541 INTERNAL_ERROR") == true)
     }
 
     @Test func purgesAndDeletes() {
@@ -272,15 +272,15 @@ import Topology
         let client = start(cluster)
         for body in ["a", "b", "c"] { client.publish(body, key: "q") }
         client.send(.queuePurge(QueuePurge(queue: "q")))
-        #expect(client.hear() == ["purge-ok 3"])
+        #expect(client.read() == ["purge-ok 3"])
         client.publish("d", key: "q")
         client.send(.queueDelete(QueueDelete(queue: "q", ifEmpty: true)))
-        #expect(client.hear() == ["channel.close 406 PRECONDITION_FAILED - queue 'q' in vhost '/' not empty"])
+        #expect(client.read() == ["channel.close 406 PRECONDITION_FAILED - queue 'q' in vhost '/' not empty"])
         client.send(.channelCloseOk(ChannelCloseOk()))
         client.send(.channelOpen(ChannelOpen()))
         client.send(.queueDelete(QueueDelete(queue: "q")))
         client.send(.queueDelete(QueueDelete(queue: "q")))
-        #expect(client.hear() == ["channel.open-ok", "delete-ok 1", "delete-ok 0"])
+        #expect(client.read() == ["channel.open-ok", "delete-ok 1", "delete-ok 0"])
     }
 
     @Test func queueDeletionCancelsItsConsumers() {
@@ -290,27 +290,27 @@ import Topology
         client.send(.confirmSelect(ConfirmSelect()))
         consume(client)
         client.publish("a", key: "q")
-        #expect(client.hear() == ["confirm.select-ok", "consume-ok c", "deliver c 1 [a]", "ack 1"])
+        #expect(client.read() == ["confirm.select-ok", "consume-ok c", "deliver c 1 [a]", "ack 1"])
         let other = TestClient.open(cluster)
         other.send(.queueDelete(QueueDelete(queue: "q")))
-        #expect(other.hear() == ["delete-ok 0"])
-        #expect(client.hear() == ["cancel c"])
+        #expect(other.read() == ["delete-ok 0"])
+        #expect(client.read() == ["cancel c"])
         // The ack for the deleted queue is accepted, and a new publish is unroutable.
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
         client.publish("b", key: "q", mandatory: true)
-        #expect(client.hear() == ["return 312 /q [b]", "ack 2"])
+        #expect(client.read() == ["return 312 /q [b]", "ack 2"])
     }
 
     @Test func pendingPublishesAreConfirmedWhenTheQueueIsDeleted() {
         let cluster = TestCluster(nodes: 2)
         let client = start(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
-        _ = client.hear()
+        _ = client.read()
         if let group = cluster.group("q") { cluster.depose(group) }
         client.publish("a", key: "q")
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         cluster.change(.deleteQueue(vhost: "/", name: "q", expected: nil))
-        #expect(client.hear() == ["ack 1"])
+        #expect(client.read() == ["ack 1"])
     }
 
     @Test func consumersSurviveALeaderChange() {
@@ -320,7 +320,7 @@ import Topology
         let consumer = TestClient.open(cluster, node: 2)
         consume(consumer)
         publisher.publish("a", key: "q")
-        #expect(consumer.hear() == ["consume-ok c", "deliver c 1 [a]"])
+        #expect(consumer.read() == ["consume-ok c", "deliver c 1 [a]"])
         guard let group = cluster.group("q") else {
             Issue.record("no queue")
             return
@@ -329,8 +329,8 @@ import Topology
         publisher.publish("b", key: "q")
         consumer.send(.basicAck(BasicAck(deliveryTag: 1)))
         cluster.elect(NodeID(3), group)
-        #expect(publisher.hear() == ["confirm.select-ok", "ack 1", "ack 2"])
-        #expect(consumer.hear() == ["deliver c 2 [b]"])
+        #expect(publisher.read() == ["confirm.select-ok", "ack 1", "ack 2"])
+        #expect(consumer.read() == ["deliver c 2 [b]"])
         #expect(cluster.queue("q")?.machine.messagesUnacknowledged == 1)
     }
 
@@ -339,10 +339,10 @@ import Topology
         let client = start(cluster)
         consume(client, "one")
         consume(client, "two")
-        _ = client.hear()
+        _ = client.read()
         for body in ["a", "b", "c", "d"] { client.publish(body, key: "q") }
         #expect(
-            client.hear() == ["deliver one 1 [a]", "deliver two 2 [b]", "deliver one 3 [c]", "deliver two 4 [d]"])
+            client.read() == ["deliver one 1 [a]", "deliver two 2 [b]", "deliver one 3 [c]", "deliver two 4 [d]"])
     }
 
     @Test func refusesDuplicateConsumerTagsAndConflictingExclusiveUse() {
@@ -352,12 +352,12 @@ import Topology
         client.send(.channelOpen(ChannelOpen()), channel: 2)
         client.send(.basicConsume(BasicConsume(queue: "q", exclusive: true)), channel: 2)
         #expect(
-            client.hear() == [
+            client.read() == [
                 "consume-ok c", "#2 channel.open-ok",
                 "#2 channel.close 403 ACCESS_REFUSED - queue 'q' in vhost '/' in exclusive use",
             ])
         consume(client)
-        #expect(client.hear() == ["connection.close 530 NOT_ALLOWED - attempt to reuse consumer tag 'c'"])
+        #expect(client.read() == ["connection.close 530 NOT_ALLOWED - attempt to reuse consumer tag 'c'"])
     }
 
     @Test func stopsReadingWhenAQueueFallsBehind() {
@@ -402,15 +402,15 @@ import Topology
         let client = start(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "full", durable: true)))
         client.send(.confirmSelect(ConfirmSelect()))
-        _ = client.hear()
+        _ = client.read()
         cluster.configure("full") { ($0.maxLength, $0.overflow) = (0, .rejectPublish) }
         cluster.depose(cluster.group("q")!)
         client.publish("one", key: "q")
         for _ in 0..<3 { client.publish("two", key: "full") }
-        #expect(client.hear() == ["nack 2", "nack 3", "nack 4"])
+        #expect(client.read() == ["nack 2", "nack 3", "nack 4"])
         #expect(cluster[1].gateway.traffic.confirmed == 0)
         cluster.elect(NodeID(1), cluster.group("q")!)
-        #expect(client.hear() == ["ack 1"])
+        #expect(client.read() == ["ack 1"])
         #expect(cluster[1].gateway.traffic.confirmed == 1)
     }
 
@@ -424,10 +424,10 @@ import Topology
         client.publish("", key: "q")
         client.send(.basicGet(BasicGet(queue: "q", noAck: true)))
         client.send(.basicGet(BasicGet(queue: "q", noAck: true)))
-        #expect(client.hear() == ["get-ok 1 of 1 [\(body)]", "get-ok 2 of 0 []"])
+        #expect(client.read() == ["get-ok 1 of 1 [\(body)]", "get-ok 2 of 0 []"])
         client.publish(body + "x", key: "q")
         #expect(
-            client.hear() == [
+            client.read() == [
                 "channel.close 406 PRECONDITION_FAILED - message size 100001 is larger than configured max size 100000"
             ])
     }

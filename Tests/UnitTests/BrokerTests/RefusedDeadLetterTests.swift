@@ -49,7 +49,7 @@ import Topology
     }
 
     private func bodies(_ consumer: TestClient) -> [String] {
-        consumer.hear().filter { $0.hasPrefix("deliver") }.compactMap {
+        consumer.read().filter { $0.hasPrefix("deliver") }.compactMap {
             $0.dropLast().split(separator: "[").last.map { String($0) }
         }
     }
@@ -105,9 +105,9 @@ import Topology
                 cluster.configure(random.oneIn(2) ? "a" : "b") { $0.maxLength? += random.next(below: 8) }
             case 5: client.send(.queueBind(QueueBind(queue: "a", exchange: "x", routingKey: "\(step)")))
             case 6:
-                source.losesAnswers = true
+                source.dropsReplies = true
                 cluster.tick(300)
-                source.losesAnswers = false
+                source.dropsReplies = false
                 cluster.depose(group)
                 cluster.elect(NodeID(1), group)
             default:

@@ -17,10 +17,10 @@ import Topology
 
     private func logIn(_ cluster: TestCluster) -> TestClient {
         let client = TestClient(cluster)
-        client.shakeHands(
+        client.handshake(
             user: "ann", password: "a", properties: ["capabilities": .table(["consumer_cancel_notify": .bool(true)])])
         client.send(.channelOpen(ChannelOpen()))
-        _ = client.hear()
+        _ = client.read()
         return client
     }
 
@@ -28,7 +28,7 @@ import Topology
         let (cluster, admin, _) = start()
         admin.send(.queueDeclare(QueueDeclare(queue: "there", durable: true)))
         admin.send(.exchangeDeclare(ExchangeDeclare(exchange: "there", durable: true)))
-        _ = admin.hear()
+        _ = admin.read()
         func answers(_ name: String) -> [String] {
             let methods: [Method] = [
                 .queueDeclare(QueueDeclare(queue: name, passive: true)), .basicGet(BasicGet(queue: name)),
@@ -38,11 +38,11 @@ import Topology
             var received = methods.flatMap { method in
                 let ann = logIn(cluster)
                 ann.send(method)
-                return ann.hear()
+                return ann.read()
             }
             let ann = logIn(cluster)
             ann.publish("x", exchange: name, key: "k")
-            received += ann.hear()
+            received += ann.read()
             return received.map { $0.replacing("'\(name)'", with: "NAME") }
         }
         let existing = answers("there")
@@ -59,16 +59,16 @@ import Topology
         for client in [admin, ann] {
             client.send(.queueDeclare(queue))
             client.send(.exchangeDeclare(exchange))
-            #expect(client.hear() == ["declare-ok ann-q 0 0", "exchange.declare-ok"])
+            #expect(client.read() == ["declare-ok ann-q 0 0", "exchange.declare-ok"])
         }
         var other = queue
         other.arguments = ["x-dead-letter-exchange": .string("elsewhere")]
         ann.send(.queueDeclare(other))
-        #expect(ann.hear().first?.hasPrefix("channel.close 406") == true)
+        #expect(ann.read().first?.hasPrefix("channel.close 406") == true)
         other.queue = "ann-new"
         let again = logIn(cluster)
         again.send(.queueDeclare(other))
-        #expect(again.hear().first?.hasPrefix("channel.close 403") == true)
+        #expect(again.read().first?.hasPrefix("channel.close 403") == true)
         #expect(cluster[1].topology.queue("ann-new", vhost: "/") == nil)
     }
 
@@ -76,26 +76,26 @@ import Topology
         let (cluster, admin, ann) = start()
         admin.send(.queueDeclare(QueueDeclare(queue: "ann-q", durable: true)))
         ann.send(.basicConsume(BasicConsume(queue: "ann-q", consumerTag: "c")))
-        _ = (admin.hear(), ann.hear())
+        _ = (admin.read(), ann.read())
         cluster.change(.clearPermissions(user: "ann", vhost: "/"))
         admin.publish("secret", key: "ann-q")
-        #expect(ann.hear() == ["cancel c"])
+        #expect(ann.read() == ["cancel c"])
     }
 
     /// The queue has no leader when the permission is revoked.
     @Test func revocationDuringAPendingConsumeCancelsOnlyThatConsumer() throws {
         let (cluster, admin, ann) = start()
         admin.send(.queueDeclare(QueueDeclare(queue: "ann-q", durable: true)))
-        _ = admin.hear()
+        _ = admin.read()
         let group = try #require(cluster.group("ann-q"))
         cluster.depose(group)
         ann.send(.basicConsume(BasicConsume(queue: "ann-q", consumerTag: "c")))
-        #expect(ann.hear() == [])
+        #expect(ann.read() == [])
         cluster.change(.clearPermissions(user: "ann", vhost: "/"))
         cluster.elect(NodeID(1), group)
-        #expect(ann.hear() == ["consume-ok c", "cancel c"])
+        #expect(ann.read() == ["consume-ok c", "cancel c"])
         ann.send(.txSelect(TxSelect()))
-        #expect(ann.hear() == ["tx.select-ok"])
+        #expect(ann.read() == ["tx.select-ok"])
     }
 
     /// Composed and decomposed accents are equal as Swift strings, but name different users.
@@ -108,11 +108,11 @@ import Topology
             cluster.change(.setPermissions(user: name, vhost: "/", configure: "", write: "", read: ""))
         }
         let client = TestClient(cluster)
-        client.shakeHands(user: composed, password: "a")
+        client.handshake(user: composed, password: "a")
         cluster.change(.deleteUser(decomposed))
-        #expect(client.hear() == [] && !client.isClosed)
+        #expect(client.read() == [] && !client.isClosed)
         cluster.change(.deleteUser(composed))
-        #expect(client.hear().first?.hasPrefix("connection.close 320") == true)
+        #expect(client.read().first?.hasPrefix("connection.close 320") == true)
         #expect(UsageOwner.user(composed) != .user(decomposed))
     }
 

@@ -8,17 +8,17 @@ import Topology
 @Suite struct RoutingTests {
     private func declare(_ client: TestClient, _ queue: String) {
         client.send(.queueDeclare(QueueDeclare(queue: queue, durable: true)))
-        #expect(client.hear() == ["declare-ok \(queue) 0 0"])
+        #expect(client.read() == ["declare-ok \(queue) 0 0"])
     }
 
     private func bind(_ client: TestClient, _ queue: String, _ exchange: String, _ key: String) {
         client.send(.queueBind(QueueBind(queue: queue, exchange: exchange, routingKey: key)))
-        #expect(client.hear() == ["queue.bind-ok"])
+        #expect(client.read() == ["queue.bind-ok"])
     }
 
     private func get(_ client: TestClient, _ queue: String) -> String? {
         client.send(.basicGet(BasicGet(queue: queue, noAck: true)))
-        guard let line = client.hear().first, line.hasPrefix("get-ok") else { return nil }
+        guard let line = client.read().first, line.hasPrefix("get-ok") else { return nil }
         return line.split(separator: "[").last.map { String($0.dropLast()) }
     }
 
@@ -26,7 +26,7 @@ import Topology
         let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.exchangeDeclare(ExchangeDeclare(exchange: "logs", type: "topic", durable: true)))
-        #expect(client.hear() == ["exchange.declare-ok"])
+        #expect(client.read() == ["exchange.declare-ok"])
         declare(client, "all")
         declare(client, "errors")
         bind(client, "all", "logs", "#")
@@ -37,7 +37,7 @@ import Topology
         #expect([get(client, "all"), get(client, "all"), get(client, "all")] == ["1", "2", "3"])
         #expect([get(client, "errors"), get(client, "errors")] == ["2", nil])
         client.send(.queueUnbind(QueueUnbind(queue: "errors", exchange: "logs", routingKey: "*.error", arguments: [:])))
-        #expect(client.hear() == ["queue.unbind-ok"])
+        #expect(client.read() == ["queue.unbind-ok"])
         client.publish("4", exchange: "logs", key: "a.error")
         #expect(get(client, "errors") == nil)
     }
@@ -75,7 +75,7 @@ import Topology
         bind(client, "b", "amq.fanout", "")
         client.send(.confirmSelect(ConfirmSelect()))
         client.publish("1", exchange: "amq.fanout", key: "")
-        #expect(client.hear() == ["confirm.select-ok", "ack 1"])
+        #expect(client.read() == ["confirm.select-ok", "ack 1"])
         guard let group = cluster.group("b") else {
             Issue.record("no queue")
             return
@@ -83,9 +83,9 @@ import Topology
         cluster.depose(group)
         client.publish("2", exchange: "amq.fanout", key: "")
         client.publish("3", key: "a")
-        #expect(client.hear() == ["ack 3"])
+        #expect(client.read() == ["ack 3"])
         cluster.elect(NodeID(1), group)
-        #expect(client.hear() == ["ack 2"])
+        #expect(client.read() == ["ack 2"])
     }
 
     @Test func returnsUnroutableMandatoryMessages() {
@@ -94,9 +94,9 @@ import Topology
         client.send(.confirmSelect(ConfirmSelect()))
         client.publish("a", key: "nowhere", mandatory: true)
         client.publish("b", key: "nowhere")
-        #expect(client.hear() == ["confirm.select-ok", "return 312 /nowhere [a]", "ack 1", "ack 2"])
+        #expect(client.read() == ["confirm.select-ok", "return 312 /nowhere [a]", "ack 1", "ack 2"])
         client.publish("c", exchange: "missing", key: "x")
-        #expect(client.hear() == ["channel.close 404 NOT_FOUND - no exchange 'missing' in vhost '/'"])
+        #expect(client.read() == ["channel.close 404 NOT_FOUND - no exchange 'missing' in vhost '/'"])
     }
 
     @Test func routesByHeadersAndCCKeys() {
@@ -107,7 +107,7 @@ import Topology
         client.send(
             .queueBind(
                 QueueBind(queue: "a", exchange: "amq.headers", arguments: ["x-match": "all", "colour": "red"])))
-        #expect(client.hear() == ["queue.bind-ok"])
+        #expect(client.read() == ["queue.bind-ok"])
         var properties = BasicProperties()
         properties.headers = ["colour": "red"]
         client.publish("1", exchange: "amq.headers", key: "", properties: properties)
@@ -125,7 +125,7 @@ import Topology
         let client = TestClient.open(cluster)
         client.send(.exchangeDeclare(ExchangeDeclare(exchange: "inner", type: "fanout")))
         client.send(.exchangeBind(ExchangeBind(destination: "inner", source: "amq.direct", routingKey: "k")))
-        #expect(client.hear() == ["exchange.declare-ok", "exchange.bind-ok"])
+        #expect(client.read() == ["exchange.declare-ok", "exchange.bind-ok"])
         declare(client, "q")
         bind(client, "q", "inner", "")
         client.publish("1", exchange: "amq.direct", key: "k")
@@ -134,7 +134,7 @@ import Topology
             .exchangeUnbind(ExchangeUnbind(destination: "inner", source: "amq.direct", routingKey: "k", arguments: [:]))
         )
         client.send(.exchangeDelete(ExchangeDelete(exchange: "inner")))
-        #expect(client.hear() == ["exchange.unbind-ok", "exchange.delete-ok"])
+        #expect(client.read() == ["exchange.unbind-ok", "exchange.delete-ok"])
     }
 
     @Test func refusesReservedNamesUnknownResourcesAndInvalidArguments() {
@@ -142,7 +142,7 @@ import Topology
         func refusal(_ method: Method) -> String? {
             let client = TestClient.open(cluster)
             client.send(method)
-            return client.hear().first
+            return client.read().first
         }
         #expect(
             refusal(.exchangeDeclare(ExchangeDeclare(exchange: "amq.mine")))
@@ -180,11 +180,11 @@ import Topology
         declare(admin, "shared")
         func refusal(_ action: (TestClient) -> Void) -> String? {
             let client = TestClient(cluster)
-            client.shakeHands(user: "reader", password: "x")
+            client.handshake(user: "reader", password: "x")
             client.send(.channelOpen(ChannelOpen()))
-            _ = client.hear()
+            _ = client.read()
             action(client)
-            return client.hear().last
+            return client.read().last
         }
         #expect(
             refusal { $0.send(.queueDeclare(QueueDeclare(queue: "other"))) }
@@ -198,15 +198,15 @@ import Topology
         #expect(refusal { $0.send(.queueDeclare(QueueDeclare(queue: "mine"))) } == "declare-ok mine 0 0")
         // Revoking a permission takes effect immediately, even for a cached route.
         let client = TestClient(cluster)
-        client.shakeHands(user: "reader", password: "x")
+        client.handshake(user: "reader", password: "x")
         client.send(.channelOpen(ChannelOpen()))
         cluster.change(
             .setPermissions(user: "reader", vhost: "/", configure: "", write: "amq.default", read: ""))
         client.publish("1", key: "shared")
-        #expect(client.hear() == ["channel.open-ok"])
+        #expect(client.read() == ["channel.open-ok"])
         cluster.change(.setPermissions(user: "reader", vhost: "/", configure: "", write: "", read: ""))
         client.publish("2", key: "shared")
-        #expect(client.hear().first?.hasPrefix("channel.close 403") == true)
+        #expect(client.read().first?.hasPrefix("channel.close 403") == true)
         // The consumer above lost its read permission, so the message stays ready.
         #expect(cluster.queue("shared")?.machine.messagesReady == 1)
     }
@@ -217,11 +217,11 @@ import Topology
         var properties = BasicProperties()
         properties.userID = "guest"
         client.publish("a", key: "nowhere", properties: properties)
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         properties.userID = "root"
         client.publish("a", key: "nowhere", properties: properties)
         #expect(
-            client.hear() == [
+            client.read() == [
                 "channel.close 406 PRECONDITION_FAILED - user_id property set to 'root' but authenticated user was "
                     + "'guest'"
             ])

@@ -34,7 +34,7 @@ final class STOMPTestClient: ConnectionTransport {
     static func open(_ cluster: TestCluster, node: Int = 1, _ headers: String...) -> STOMPTestClient {
         let client = STOMPTestClient(cluster, node: node)
         client.sendBytes(Array(frame("CONNECT", ["accept-version:1.2"] + headers).utf8))
-        _ = client.hear()
+        _ = client.read()
         return client
     }
 
@@ -76,7 +76,7 @@ final class STOMPTestClient: ConnectionTransport {
         return frames
     }
 
-    func hear() -> [String] { frames().map(\.summary) }
+    func read() -> [String] { frames().map(\.summary) }
 
     func write(_ bytes: UnsafeRawBufferPointer) { received += Array(bytes) }
     func setReading(_ isOn: Bool) { isReading = isOn }

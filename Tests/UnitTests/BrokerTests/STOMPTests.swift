@@ -25,9 +25,9 @@ import Testing
         send("a", to: "slow", by: client)
         send("b", to: "fast", by: client)
         client.send("DISCONNECT", "receipt:bye")
-        #expect(client.hear().isEmpty)
+        #expect(client.read().isEmpty)
         cluster.elect(NodeID(3), group)
-        #expect(client.hear() == ["RECEIPT a", "RECEIPT b", "RECEIPT bye"])
+        #expect(client.read() == ["RECEIPT a", "RECEIPT b", "RECEIPT bye"])
         #expect(client.isClosed && cluster.queue("slow")?.machine.messagesReady == 1)
     }
 
@@ -43,7 +43,7 @@ import Testing
         for start in stride(from: 0, to: bytes.count, by: size) {
             client.sendBytes(Array(bytes[start...].prefix(size)))
         }
-        #expect(client.hear() == ["CONNECTED", "MESSAGE a\0b"])
+        #expect(client.read() == ["CONNECTED", "MESSAGE a\0b"])
     }
 
     @Test func framesThatWereReadAreExecutedAfterTheSocketCloses() {
@@ -70,7 +70,7 @@ import Testing
         TestClient.open(cluster).send(.queueDelete(QueueDelete(queue: "q")))
         #expect(cluster.queue("q") == nil)
         client.send("SEND", "destination:/queue/q", "receipt:r")
-        #expect(client.hear() == ["RECEIPT r"] && cluster.queue("q")?.machine.messagesReady == 1)
+        #expect(client.read() == ["RECEIPT r"] && cluster.queue("q")?.machine.messagesReady == 1)
     }
 
     @Test func receiptsQueuedAfterAnUnconfirmedMessageAreBounded() throws {
@@ -95,7 +95,7 @@ import Testing
         let ids = client.frames().compactMap { $0.headers["ack"] }
         try #require(ids.count == 4)
         client.send("ACK", "id:\(ids[2])", "receipt:r")
-        #expect(client.hear() == ["RECEIPT r"])
+        #expect(client.read() == ["RECEIPT r"])
         #expect(["p", "q"].map { cluster.queue($0)?.machine.messagesUnacknowledged } == [1, 1])
     }
 
@@ -128,6 +128,6 @@ import Testing
         }
         #expect(!withHeartbeats.isClosed)
         for _ in 0..<6 { cluster.tick(500) }
-        #expect(withHeartbeats.hear() == ["ERROR Missed heart-beats"] && withHeartbeats.isClosed && !idle.isClosed)
+        #expect(withHeartbeats.read() == ["ERROR Missed heart-beats"] && withHeartbeats.isClosed && !idle.isClosed)
     }
 }

@@ -12,7 +12,7 @@ import Topology
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         for number in 1...count { client.publish("\(number) " + String(repeating: "x", count: 1_000), key: "q") }
-        _ = client.hear()
+        _ = client.read()
     }
 
     @Test(arguments: [false, true]) func messagesWaitInTheQueueWhileTheClientDoesNotRead(noAck: Bool) {
@@ -30,7 +30,7 @@ import Topology
 
         client.isWritable = true
         client.connection.becameWritable()
-        let heard = client.hear().filter { $0.hasPrefix("deliver") }
+        let heard = client.read().filter { $0.hasPrefix("deliver") }
         let numbers = heard.compactMap { line in line.split(separator: "[").last?.split(separator: " ").first }
         #expect(numbers.map { Int($0) } == (1...200).map { $0 })
         #expect(cluster.queue("q")?.machine.messagesReady == 0)
@@ -47,7 +47,7 @@ import Topology
         slow.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "slow")))
         publish(200, cluster)
         quick.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "quick")))
-        #expect(quick.hear().count { $0.hasPrefix("deliver") } >= 50)
+        #expect(quick.read().count { $0.hasPrefix("deliver") } >= 50)
         #expect(cluster.queue("q")?.machine.messagesReady == 0)
     }
 }

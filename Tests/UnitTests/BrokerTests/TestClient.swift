@@ -38,13 +38,13 @@ final class TestClient: ConnectionTransport {
         frameMax: UInt32 = 131_072
     ) -> TestClient {
         let client = TestClient(cluster, node: node, loop: loop)
-        client.shakeHands(vhost: vhost, properties: properties, frameMax: frameMax)
+        client.handshake(vhost: vhost, properties: properties, frameMax: frameMax)
         client.send(.channelOpen(ChannelOpen()))
-        _ = client.hear()
+        _ = client.read()
         return client
     }
 
-    func shakeHands(
+    func handshake(
         user: String = "guest", password: String = "guest", vhost: String = "/", properties: FieldTable = [:],
         frameMax: UInt32 = 131_072
     ) {
@@ -56,7 +56,7 @@ final class TestClient: ConnectionTransport {
             channel: 0)
         send(.connectionTuneOk(ConnectionTuneOk(channelMax: 2_047, frameMax: frameMax, heartbeat: 60)), channel: 0)
         send(.connectionOpen(ConnectionOpen(virtualHost: vhost)), channel: 0)
-        _ = hear()
+        _ = read()
     }
 
     // MARK: Sending
@@ -102,19 +102,19 @@ final class TestClient: ConnectionTransport {
     // MARK: Receiving
 
     /// The frames that the broker has sent since the last read: one line per method, followed by its body in brackets.
-    func hear() -> [String] {
+    func read() -> [String] {
         cluster.run()
         return frames().map(\.text)
     }
 
     /// The methods that the broker has sent since the last read.
-    func hearMethods() -> [Method] {
+    func readMethods() -> [Method] {
         cluster.run()
         return frames().compactMap(\.method)
     }
 
     /// The message properties that the broker has sent since the last read.
-    func hearProperties() -> [BasicProperties] {
+    func readProperties() -> [BasicProperties] {
         cluster.run()
         return frames().compactMap(\.properties)
     }

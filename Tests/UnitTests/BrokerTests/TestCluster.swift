@@ -18,9 +18,9 @@ final class TestCluster {
         fileprivate let group: GroupID
         private unowned let cluster: TestCluster
         /// Whether the leader's messages to the gateways are lost.
-        var losesAnswers = false
+        var dropsReplies = false
         /// Remote nodes whose commands are lost.
-        var unheard: Set<NodeID> = []
+        var mutedNodes: Set<NodeID> = []
         /// Bytes of bodies that the leaders have sent.
         private(set) var sentBytes = 0
 
@@ -39,7 +39,7 @@ final class TestCluster {
             if case .events(let batch) = message {
                 for case .deliver(_, _, _, _, let bodies) in batch.events { sentBytes += bodies.bytes.count }
             }
-            return !losesAnswers
+            return !dropsReplies
         }
     }
 
@@ -187,7 +187,7 @@ final class TestCluster {
     func depose(_ group: GroupID) {
         precondition(nodes.count > 1, "a single replica always leads")
         // Every follower needs the whole log to be electable.
-        advance(ShardConfiguration.spareDelay, nodes)
+        advance(ShardConfiguration.deferredAppendDelay, nodes)
         runUntilIdle()
         leaderless.insert(group)
         var outbox = PeerOutbox()
@@ -223,7 +223,7 @@ final class TestCluster {
                 guard case .commands(let sent)? = try? ClientMessage(decoding: item.content, from: sender) else {
                     break
                 }
-                if queue(item.group).unheard.contains(sender) { continue }
+                if queue(item.group).mutedNodes.contains(sender) { continue }
                 commandBytes += sent.batch.byteCount
             default: break
             }

@@ -24,9 +24,9 @@ final class TestNode: WiredNode {
     private(set) var log: [GroupID: [LogIndex: Entry]] = [:]
     private var reads: [ReadRequest] = []
     /// The most bytes of commands that were sent to other nodes in one turn.
-    private(set) var mostForwarded = 0
+    private(set) var maxForwarded = 0
     /// The most metadata changes that were applied in one turn.
-    private(set) var mostChangesAtOnce = 0
+    private(set) var maxChangesPerTurn = 0
 
     /// Whether reads from the log are held back, as on a stalled disk.
     var holdsReads = false
@@ -41,15 +41,15 @@ final class TestNode: WiredNode {
     /// If set, metadata checks wait here for the test's answer.
     var heldRequests: [(Bool) -> Void]?
 
-    var brokers: GatewayLoops { wiring.brokers }
-    var gateway: GatewayLoop { brokers.main }
+    var gateways: GatewayLoops { wiring.gateways }
+    var gateway: GatewayLoop { gateways.main }
 
     init(_ shard: Shard, in cluster: TestCluster, loops count: Int, configuration: BrokerConfiguration) {
         self.cluster = cluster
         self.shard = shard
         queues = shard.queues
         loops = (0..<count).map { TestLoop(in: cluster, seed: UInt64(shard.node.rawValue) << 16 + UInt64($0)) }
-        let brokers = GatewayLoops(
+        let gateways = GatewayLoops(
             node: self, configuration: configuration, main: loops[0], others: Array(loops.dropFirst()),
             logger: Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() }), seed: UInt64(nodeID.rawValue),
             now: instant)
@@ -58,13 +58,13 @@ final class TestNode: WiredNode {
             managementAddress: "")
         let guest = UserRecord(
             name: "guest", passwordHash: PasswordHash(password: "guest", salt: 7), tags: ["administrator"])
-        wiring = NodeWiring(self, brokers: brokers, record: record, defaults: TopologyBootstrap(user: guest))
+        wiring = NodeWiring(self, gateways: gateways, record: record, defaults: TopologyBootstrap(user: guest))
     }
 
     /// The gateway of an event loop, by its number.
     func gateway(on loop: Int) -> GatewayLoop {
         runLoops()
-        return brokers.accessors[loop]()!
+        return gateways.accessors[loop]()!
     }
 
     func setBackedUp(_ isBackedUp: Bool, to peer: NodeID) {
@@ -74,7 +74,7 @@ final class TestNode: WiredNode {
 
     /// Passes the pending events between the event loops, and runs the timers that are due within `time`.
     func runLoops(for time: Interval = .zero) {
-        if isLeasePinned { brokers.flushed() } else { wiring.flushed() }
+        if isLeasePinned { gateways.flushed() } else { wiring.flushed() }
         for (number, loop) in loops.enumerated().reversed() where number != stalledLoop {
             loop.eventLoop.advanceTime(by: .nanoseconds(Int64(time.nanoseconds)))
         }
@@ -91,8 +91,8 @@ final class TestNode: WiredNode {
         var answers = queues.takeOutput()
         let hadOutput = !output.isEmpty || !answers.isEmpty
         let sent = output.payloads.map { peer, payload in cluster.deliver(payload, from: nodeID, to: peer) }
-        mostForwarded = max(mostForwarded, sent.reduce(0, +))
-        mostChangesAtOnce = max(mostChangesAtOnce, output.topologyApplied.reduce(0) { $0 + $1.changes.count })
+        maxForwarded = max(maxForwarded, sent.reduce(0, +))
+        maxChangesPerTurn = max(maxChangesPerTurn, output.topologyApplied.reduce(0) { $0 + $1.changes.count })
         answers.leaderMessages.removeAll { !cluster.queue($0.group).passes($0.message) }
         output.forEachEvent(with: answers, wiring.handle)
         write(output)

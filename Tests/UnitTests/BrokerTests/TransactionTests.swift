@@ -15,7 +15,7 @@ import Topology
         let client = TestClient.open(cluster, properties: ["capabilities": .table(capabilities)])
         for queue in ["q", "r"] { client.send(.queueDeclare(QueueDeclare(queue: queue, durable: true))) }
         client.send(.txSelect(TxSelect()))
-        #expect(client.hear().last == "tx.select-ok")
+        #expect(client.read().last == "tx.select-ok")
         return client
     }
 
@@ -25,18 +25,18 @@ import Topology
         for body in ["a", "b"] { client.publish(body, key: "q") }
         client.publish("c", key: "r")
         client.publish("d", key: "nowhere", mandatory: true)
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         #expect(cluster.queue("q")?.machine.messagesReady == 0)
         let before = cluster.queue("q")?.log.count ?? 0
         client.send(.txCommit(TxCommit()))
-        #expect(client.hear() == ["return 312 /nowhere [d]", "tx.commit-ok"])
+        #expect(client.read() == ["return 312 /nowhere [d]", "tx.commit-ok"])
         #expect(cluster.queue("q")?.machine.messagesReady == 2)
         #expect(cluster.queue("r")?.machine.messagesReady == 1)
         #expect(cluster.queue("q")?.log.count == before + 1)
         client.publish("e", key: "q")
         client.send(.txRollback(TxRollback()))
         client.send(.txCommit(TxCommit()))
-        #expect(client.hear() == ["tx.rollback-ok", "tx.commit-ok"])
+        #expect(client.read() == ["tx.rollback-ok", "tx.commit-ok"])
         #expect(cluster.queue("q")?.machine.messagesReady == 2)
     }
 
@@ -46,20 +46,20 @@ import Topology
         let other = TestClient.open(cluster)
         for body in ["a", "b", "c"] { other.publish(body, key: "q") }
         client.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "c")))
-        #expect(client.hear() == ["consume-ok c", "deliver c 1 [a]", "deliver c 2 [b]", "deliver c 3 [c]"])
+        #expect(client.read() == ["consume-ok c", "deliver c 1 [a]", "deliver c 2 [b]", "deliver c 3 [c]"])
         client.send(.basicAck(BasicAck(deliveryTag: 2, multiple: true)))
         client.send(.basicReject(BasicReject(deliveryTag: 3, requeue: true)))
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         #expect(cluster.queue("q")?.machine.messagesUnacknowledged == 3)
         client.send(.txRollback(TxRollback()))
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
         client.publish("d", key: "q")
         client.send(.txCommit(TxCommit()))
-        #expect(client.hear() == ["tx.rollback-ok", "deliver c 4 [d]", "tx.commit-ok"])
+        #expect(client.read() == ["tx.rollback-ok", "deliver c 4 [d]", "tx.commit-ok"])
         #expect(cluster.queue("q")?.machine.messagesUnacknowledged == 3)
         client.send(.basicAck(BasicAck(deliveryTag: 2)))
         client.send(.basicAck(BasicAck(deliveryTag: 2)))
-        #expect(client.hear() == ["channel.close 406 PRECONDITION_FAILED - unknown delivery tag 2"])
+        #expect(client.read() == ["channel.close 406 PRECONDITION_FAILED - unknown delivery tag 2"])
         #expect(cluster.queue("q")?.machine.messagesReady == 3)
     }
 
@@ -70,7 +70,7 @@ import Topology
         let other = TestClient.open(cluster)
         other.publish("first", key: "q")
         client.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "c")))
-        _ = client.hear()
+        _ = client.read()
         let body = String(repeating: "x", count: 100_000)
         for _ in 0..<9 { client.publish(body, key: "q") }
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
@@ -78,9 +78,9 @@ import Topology
         cluster.depose(group)
         for _ in 0..<3 { other.publish(body, key: "q") }
         client.send(.txCommit(TxCommit()))
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         cluster.elect(NodeID(1), group)
-        #expect(client.hear().contains("tx.commit-ok"))
+        #expect(client.read().contains("tx.commit-ok"))
         let sizes = cluster.queue("q")?.log.map(\.bodies.count) ?? []
         #expect(sizes.contains { (900_000..<1_000_000).contains($0) })
     }
@@ -90,15 +90,15 @@ import Topology
         let client = start(cluster)
         TestClient.open(cluster).publish("order", key: "q")
         client.send(.basicGet(BasicGet(queue: "q")))
-        #expect(client.hear() == ["get-ok 1 of 0 [order]"])
+        #expect(client.read() == ["get-ok 1 of 0 [order]"])
         let group = try #require(cluster.group("q"))
         cluster.depose(group)
         if publishes { client.publish("order", key: "r") }
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
         client.send(.txCommit(TxCommit()))
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         cluster.elect(NodeID(1), group)
-        #expect(client.hear() == ["tx.commit-ok"])
+        #expect(client.read() == ["tx.commit-ok"])
         #expect(cluster.queue("q")?.machine.messagesUnacknowledged == 0)
     }
 
@@ -108,14 +108,14 @@ import Topology
         let other = TestClient.open(cluster)
         other.publish("order", key: "q")
         client.send(.basicGet(BasicGet(queue: "q")))
-        _ = client.hear()
-        try #require(cluster.queue("q")).losesAnswers = true
+        _ = client.read()
+        try #require(cluster.queue("q")).dropsReplies = true
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
         client.send(.txCommit(TxCommit()))
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         let group = try #require(cluster.group("q"))
         cluster[1].gateway.receive(.leaderMessage(.groupGone, group: group, from: NodeID(1), loop: nil))
-        #expect(client.hear() == ["tx.commit-ok"])
+        #expect(client.read() == ["tx.commit-ok"])
     }
 
     /// Returns a client that has consumed one job from `q`, and has published its result to `r` in a transaction.
@@ -123,7 +123,7 @@ import Topology
         let client = start(cluster)
         TestClient.open(cluster).publish("job", key: "q")
         client.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "c", arguments: arguments)))
-        #expect(client.hear() == ["consume-ok c", "deliver c 1 [job]"])
+        #expect(client.read() == ["consume-ok c", "deliver c 1 [job]"])
         client.publish("result", key: "r")
         return client
     }
@@ -140,7 +140,7 @@ import Topology
         if !isAcknowledgedInTime { client.send(.basicAck(BasicAck(deliveryTag: 1))) }
         client.send(.txCommit(TxCommit()))
         let refusal = "channel.close 406 PRECONDITION_FAILED - \(Transaction.revokedDelivery.text)"
-        #expect(client.hear() == (isAcknowledgedInTime ? ["tx.commit-ok"] : ["cancel c", refusal]))
+        #expect(client.read() == (isAcknowledgedInTime ? ["tx.commit-ok"] : ["cancel c", refusal]))
         #expect(readyCounts(cluster) == (isAcknowledgedInTime ? [0, 1] : [1, 0]))
     }
 
@@ -150,7 +150,7 @@ import Topology
         cluster.tick(3_000)
         client.send(.basicReject(BasicReject(deliveryTag: 1, requeue: true)))
         client.send(.txCommit(TxCommit()))
-        #expect(client.hear() == ["cancel c", "tx.commit-ok"])
+        #expect(client.read() == ["cancel c", "tx.commit-ok"])
         #expect(readyCounts(cluster) == [1, 1])
     }
 
@@ -160,7 +160,7 @@ import Topology
         client.send(.basicCancel(BasicCancel(consumerTag: "c")))
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
         client.send(.txCommit(TxCommit()))
-        #expect(client.hear().last == "tx.commit-ok")
+        #expect(client.read().last == "tx.commit-ok")
         #expect(readyCounts(cluster) == [0, 1] && cluster.queue("q")?.machine.messagesUnacknowledged == 0)
     }
 
@@ -171,7 +171,7 @@ import Topology
         TestClient.open(cluster).send(.queueDelete(QueueDelete(queue: deleted)))
         client.send(.txCommit(TxCommit()))
         let refusal = "channel.close 404 NOT_FOUND - the transaction moves a message to a queue that has been deleted"
-        #expect(client.hear().last == (deleted == "q" ? "tx.commit-ok" : refusal))
+        #expect(client.read().last == (deleted == "q" ? "tx.commit-ok" : refusal))
         #expect(readyCounts(cluster) == (deleted == "q" ? [nil, 1] : [1, nil]))
     }
 
@@ -182,9 +182,9 @@ import Topology
         let group = try #require(cluster.group("r"))
         cluster.depose(group)
         client.send(.txCommit(TxCommit()))
-        #expect(client.hear() == [])
+        #expect(client.read() == [])
         cluster.change(.deleteQueue(vhost: "/", name: "r", expected: nil))
-        #expect(client.hear() == ["channel.close 406 PRECONDITION_FAILED - \(Transaction.partialCommit.text)"])
+        #expect(client.read() == ["channel.close 406 PRECONDITION_FAILED - \(Transaction.partialCommit.text)"])
         #expect(readyCounts(cluster) == [1, nil])
     }
 
@@ -193,7 +193,7 @@ import Topology
         let client = startJob(cluster)
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
         cluster.expire(NodeID(1), at: queue)
-        #expect(client.hear().last?.hasPrefix("channel.close 541") == true)
+        #expect(client.read().last?.hasPrefix("channel.close 541") == true)
         #expect(readyCounts(cluster) == [1, 0])
     }
 
@@ -204,13 +204,13 @@ import Topology
         let other = TestClient.open(cluster)
         for body in ["job", "filler"] { other.publish(body, key: "q") }
         client.send(.basicGet(BasicGet(queue: "q")))
-        #expect(client.hear() == ["get-ok 1 of 1 [job]"])
+        #expect(client.read() == ["get-ok 1 of 1 [job]"])
         cluster.configure("q") { ($0.maxLength, $0.overflow) = (1, .rejectPublish) }
         client.publish("result", key: "q")
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
         client.send(.txCommit(TxCommit()))
         let refusal = "channel.close 406 PRECONDITION_FAILED - \(Transaction.partialCommit.text)"
-        #expect(client.hear() == [isUpgraded ? "tx.commit-ok" : refusal])
+        #expect(client.read() == [isUpgraded ? "tx.commit-ok" : refusal])
         // The filler, and either the result or the job.
         #expect(cluster.queue("q")?.machine.messagesReady == 2)
         #expect(cluster.queue("q")?.machine.messagesUnacknowledged == 0)
@@ -237,19 +237,19 @@ import Topology
         confirming.send(.confirmSelect(ConfirmSelect()))
         confirming.send(.txSelect(TxSelect()))
         #expect(
-            confirming.hear().last
+            confirming.read().last
                 == "channel.close 406 PRECONDITION_FAILED - cannot switch from confirm to tx mode")
         let transacting = start(cluster)
         transacting.send(.txSelect(TxSelect()))
         transacting.send(.confirmSelect(ConfirmSelect()))
         #expect(
-            transacting.hear() == [
+            transacting.read() == [
                 "tx.select-ok", "channel.close 406 PRECONDITION_FAILED - cannot switch from tx to confirm mode",
             ])
         for method: Method in [.txCommit(TxCommit()), .txRollback(TxRollback())] {
             let plain = TestClient.open(cluster)
             plain.send(method)
-            #expect(plain.hear() == ["channel.close 406 PRECONDITION_FAILED - channel is not transactional"])
+            #expect(plain.read() == ["channel.close 406 PRECONDITION_FAILED - channel is not transactional"])
         }
     }
 
@@ -257,6 +257,6 @@ import Topology
     @Test func anUnknownExchangeFailsThePublish() {
         let client = start(TestCluster())
         client.publish("a", exchange: "none", key: "q")
-        #expect(client.hear() == ["channel.close 404 NOT_FOUND - no exchange 'none' in vhost '/'"])
+        #expect(client.read() == ["channel.close 404 NOT_FOUND - no exchange 'none' in vhost '/'"])
     }
 }

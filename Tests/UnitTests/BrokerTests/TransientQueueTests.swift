@@ -7,7 +7,7 @@ import Topology
 @Suite struct TransientQueueTests {
     private func declareExclusive(_ client: TestClient) -> String {
         client.send(.queueDeclare(QueueDeclare(exclusive: true)))
-        guard case .queueDeclareOk(let ok)? = client.hearMethods().first else {
+        guard case .queueDeclareOk(let ok)? = client.readMethods().first else {
             Issue.record("not declared")
             return ""
         }
@@ -21,11 +21,11 @@ import Topology
         let name = declareExclusive(owner)
         let other = TestClient.open(cluster, node: 2)
         other.send(.basicConsume(BasicConsume(queue: name)))
-        #expect(other.hear().first?.hasPrefix("channel.close 405 RESOURCE_LOCKED - cannot obtain exclusive") == true)
+        #expect(other.read().first?.hasPrefix("channel.close 405 RESOURCE_LOCKED - cannot obtain exclusive") == true)
         owner.disconnect()
         let late = TestClient.open(cluster, node: 2)
         late.send(.queueDeclare(QueueDeclare(queue: name, passive: true)))
-        #expect(late.hear() == ["channel.close 404 NOT_FOUND - no queue '\(name)' in vhost '/'"])
+        #expect(late.read() == ["channel.close 404 NOT_FOUND - no queue '\(name)' in vhost '/'"])
     }
 
     @Test func exclusiveQueueReceivesRepliesFromAnotherNode() {
@@ -33,15 +33,15 @@ import Topology
         let caller = TestClient.open(cluster, node: 1)
         let name = declareExclusive(caller)
         caller.send(.basicConsume(BasicConsume(queue: name, consumerTag: "c", noAck: true)))
-        #expect(caller.hear() == ["consume-ok c"])
+        #expect(caller.read() == ["consume-ok c"])
         let server = TestClient.open(cluster, node: 2)
         server.send(.confirmSelect(ConfirmSelect()))
         server.publish("answer", key: name)
-        #expect(server.hear() == ["confirm.select-ok", "ack 1"])
-        #expect(caller.hear() == ["deliver c 1 [answer]"])
+        #expect(server.read() == ["confirm.select-ok", "ack 1"])
+        #expect(caller.read() == ["deliver c 1 [answer]"])
         caller.disconnect()
         server.publish("too late", key: name, mandatory: true)
-        #expect(server.hear() == ["return 312 /\(name) [too late]", "ack 2"])
+        #expect(server.read() == ["return 312 /\(name) [too late]", "ack 2"])
     }
 
     @Test func transientQueueCanBeUsedFromAnotherNode() {
@@ -51,19 +51,19 @@ import Topology
         let remote = TestClient.open(cluster, node: 2)
         for body in ["a", "b", "c"] { remote.publish(body, key: "temp") }
         remote.send(.basicGet(BasicGet(queue: "temp")))
-        #expect(remote.hear() == ["get-ok 1 of 2 [a]"])
+        #expect(remote.read() == ["get-ok 1 of 2 [a]"])
         remote.send(.basicNack(BasicNack(deliveryTag: 1, requeue: true)))
         remote.send(.queueDeclare(QueueDeclare(queue: "temp", passive: true)))
-        #expect(remote.hear() == ["declare-ok temp 3 0"])
+        #expect(remote.read() == ["declare-ok temp 3 0"])
         remote.send(.basicQos(BasicQos(prefetchCount: 1)))
         remote.send(.basicConsume(BasicConsume(queue: "temp", consumerTag: "c")))
-        #expect(remote.hear() == ["basic.qos-ok", "consume-ok c", "deliver c 2 again [a]"])
+        #expect(remote.read() == ["basic.qos-ok", "consume-ok c", "deliver c 2 again [a]"])
         remote.send(.basicAck(BasicAck(deliveryTag: 2)))
-        #expect(remote.hear() == ["deliver c 3 [b]"])
+        #expect(remote.read() == ["deliver c 3 [b]"])
         remote.send(.queuePurge(QueuePurge(queue: "temp")))
-        #expect(remote.hear() == ["purge-ok 1"])
+        #expect(remote.read() == ["purge-ok 1"])
         remote.send(.queueDelete(QueueDelete(queue: "temp")))
-        #expect(remote.hear() == ["delete-ok 0"])
+        #expect(remote.read() == ["delete-ok 0"])
     }
 
     @Test func exclusiveQueueDeletionIsRetriedUntilTheMetadataHasALeader() {

@@ -13,7 +13,7 @@ import Testing
         client.send(.connectionTuneOk(ConnectionTuneOk(channelMax: channelMax, frameMax: frameMax)), channel: 0)
         client.send(.connectionOpen(ConnectionOpen()), channel: 0)
         client.send(.channelOpen(ChannelOpen()))
-        return client.hear().last
+        return client.read().last
     }
 
     @Test func unlimitedTuningIsAcceptedOnlyIfTheNodeHasNoLimit() {

@@ -20,7 +20,7 @@ import Topology
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true, arguments: arguments)))
         #expect(try restore(into: "q") == .stored(refused: 0))
         client.publish("readable", key: "q")
-        _ = client.hear()
+        _ = client.read()
         return try #require(cluster.queue("q"))
     }
 
@@ -43,11 +43,11 @@ import Topology
     @Test(arguments: [false, true]) func consumerLeavesAnUnknownFormatInTheQueue(noAck: Bool) throws {
         _ = try fill(["x-queue-type": "quorum"])
         client.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "c", noAck: noAck)))
-        #expect(client.hear().filter { $0.hasPrefix("deliver") } == ["deliver c 1 [readable]"])
+        #expect(client.read().filter { $0.hasPrefix("deliver") } == ["deliver c 1 [readable]"])
         if !noAck { client.send(.basicAck(BasicAck(deliveryTag: 1))) }
         // Long enough for more returns than the default delivery limit allows.
         for _ in 0..<120 { cluster.tick(1_000) }
-        #expect(client.hear().allSatisfy { $0 == "heartbeat" })
+        #expect(client.read().allSatisfy { $0 == "heartbeat" })
         client.disconnect()
         cluster.tick(1_000)
         #expect(try contents(of: "q") == [Self.unknown])
@@ -56,7 +56,7 @@ import Topology
     @Test func basicGetSkipsAnUnknownFormat() throws {
         _ = try fill()
         for _ in 1...2 { client.send(.basicGet(BasicGet(queue: "q", noAck: true))) }
-        #expect(client.hear() == ["get-ok 1 of 0 [readable]", "get-empty"])
+        #expect(client.read() == ["get-ok 1 of 0 [readable]", "get-empty"])
         #expect(try contents(of: "q") == [Self.unknown])
     }
 

@@ -39,7 +39,8 @@ import Testing
     @Test mutating func countersAccumulateAndGaugesKeepTheirLastValue() {
         advance(.init(queue, Readings([.ready: 10, .published: 10])))
         advance()
-        advance(.init(queue, Readings([.ready: 4, .published: 5])), .init(queue, Readings([.ready: 2, .published: 15])))
+        advance(
+            .init(queue, Readings([.ready: 4, .published: 5])), .init(queue, Readings([.ready: 2, .published: 15])))
         #expect(values(.ready, of: queue, ago: 15, 10, 5, 0) == [0, 10, 10, 2])
         #expect(values(.published, of: queue, ago: 15, 10, 5, 3, 0) == [0, 10, 10, 18, 30])
         #expect(history[queue].points.rate(of: .published, at: now) == 2)
@@ -151,7 +152,7 @@ import Testing
             bytes[try #require(bytes.indices.first { bytes[$0...].starts(with: subject) })] = 99
             return Bytes(bytes)
         }
-        let later = Report.Entry(.virtualHost(Bytes("later")), Readings([.unroutable: 2]), lostKey: "k")
+        let later = Report.Entry(.virtualHost(Bytes("later")), Readings([.unroutable: 2]), unroutableKey: "k")
         let known = Report.Entry(queue, Readings([.ready: 3]))
         #expect(try Report(decoding: relabelled(Report([later, known]).encoded)).entries == [known])
         for _ in 0..<3 { advance([later, known]) }
@@ -162,7 +163,7 @@ import Testing
     @Test(arguments: 1...4) mutating func corruptPeerMessagesAreDecodedOrRefused(_ seed: Int) throws {
         let exchange = Subject.exchange(vhost: Bytes("/"), name: Bytes("x"))
         let report = Report(
-            [.init(queue, Readings([.ready: .max])), .init(exchange, Readings([.unroutable: 2]), lostKey: "k")],
+            [.init(queue, Readings([.ready: .max])), .init(exchange, Readings([.unroutable: 2]), unroutableKey: "k")],
             marks: [Mark(.policySet, at: now, vhost: "/", name: "cap")])
         let again = try Report(decoding: Bytes(report.encoded))
         #expect(again.entries == report.entries && again.marks == report.marks)

@@ -44,15 +44,15 @@ import Testing
                 #expect(values[0] == values[1] && values[1] == values[2] && values[0].last != 0)
             }
         }
-        for history in histories { #expect(history.witnessed(times) == times) }
+        for history in histories { #expect(history.reportedByMajority(times) == times) }
     }
 
     @Test(arguments: [1, 6, 160]) mutating func allNodesAgreeAfterAPartitionHeals(rounds: Int) throws {
         try advance(2)
         let before = times()
         try advance(rounds, cut: [1, 2])
-        #expect(histories[0].witnessed(times()) == before)
-        #expect(histories[1].witnessed(times()) == times())
+        #expect(histories[0].reportedByMajority(times()) == before)
+        #expect(histories[1].reportedByMajority(times()) == times())
         try advance(1 + rounds / 30)
         expectAgreement(step: rounds > 100 ? 60 : 5)
         #expect(histories[1].reports.reports(filling: histories[0].gaps(through: now), byteLimit: 1).isEmpty)
@@ -79,7 +79,8 @@ import Testing
         try advance(1)
         try advance(20, cut: [1, 2])
         try advance(1)
-        #expect(histories[0].witnessed([Self.start + 5, Self.start + 10, now - 5]) == [Self.start + 5, now - 5])
+        #expect(
+            histories[0].reportedByMajority([Self.start + 5, Self.start + 10, now - 5]) == [Self.start + 5, now - 5])
     }
 
     @Test mutating func dropsAreReportedForAMinute() throws {

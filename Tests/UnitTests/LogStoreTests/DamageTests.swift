@@ -71,7 +71,7 @@ import Testing
     @Test func flippedByteInSyncedFrameMarksOnlyAffectedEntryDamaged() throws {
         let (disk, locations, bounds) = try sample()
         var synced = try LogFixture(disk: disk)
-        try synced.attest()
+        try synced.writeSyncMarker()
         let image = disk.contents(firstSegment)
         let all = Array(locations.joined())
         for position in bounds[0]..<bounds[3] {
@@ -101,7 +101,7 @@ import Testing
             .groupCreated(group: DamageTests.group, Bytes(text)),
             .hardState(group: DamageTests.group, term: Term(1), vote: NodeID(1)), .entry(entry(1, size: 200)),
         ])
-        try log.attest()
+        try log.writeSyncMarker()
         var bytes = log.disk.contents(firstSegment)
         let position = try #require(bytes.indices.first { bytes[$0...].starts(with: text.utf8) })
         bytes[position] ^= 1
@@ -113,7 +113,7 @@ import Testing
     @Test func corruptSectorPreservesAllEntryIndexes() throws {
         let (disk, locations, bounds) = try sample()
         var synced = try LogFixture(disk: disk)
-        try synced.attest()
+        try synced.writeSyncMarker()
         let image = disk.contents(firstSegment)
         for sector in stride(from: bounds[0], to: bounds[3], by: 512) {
             let copy = disk.clone()
@@ -140,7 +140,7 @@ import Testing
         try log.append([.hardState(group: DamageTests.group, term: Term(1), vote: NodeID(1))])
         let before = log.disk.contents(firstSegment)
         for index in 1...3 as ClosedRange<UInt64> { try log.append([.entry(entry(index, size: 200))]) }
-        try log.attest()
+        try log.writeSyncMarker()
         let image = log.disk.contents(firstSegment)
         #expect(try open(log.disk).group(7)?.entries.count == 3)
         for old in [before, Array(repeating: 0, count: before.count)] {
@@ -158,7 +158,7 @@ import Testing
     @Test func losingTwoAdjacentFramesDisablesVoting() throws {
         let (disk, _, bounds) = try sample()
         var synced = try LogFixture(disk: disk)
-        try synced.attest()
+        try synced.writeSyncMarker()
         var bytes = disk.contents(firstSegment)
         for position in bounds[0]..<bounds[2] { bytes[position] = 0 }
         disk.replace(firstSegment, with: bytes)
@@ -188,33 +188,33 @@ import Testing
 
     /// The footer of a recycled segment is corrupt during one start and readable again at the next.
     @Test func restoredFooterDoesNotDiscardLaterWrites() throws {
-        var hosted = try HostedLog(disk: MemoryDisk())
-        try hosted.write { $0.create() }
-        var sealed: (name: String, disk: MemoryDisk, host: LogHost)?
+        var fixture = try ModeledLog(disk: MemoryDisk())
+        try fixture.write { $0.create() }
+        var sealed: (name: String, disk: MemoryDisk, model: LogModel)?
         while sealed == nil {
-            hosted.stage { $0.append(1, size: 900) }
-            while let write = try hosted.log.prepareFrame() {
-                try hosted.disk.write(write.file, at: write.offset, write.parts)
-                try hosted.disk.sync(write.file)
-                let active = hosted.log.activeSegment
-                hosted.host.completed(hosted.log.frameDurable(write))
-                let last = try StoreInspection(disk: hosted.disk).contents().segments.first { $0.number == active }
-                if hosted.log.activeSegment != active, let last, last.generation > 0 {
-                    let name = String(try hosted.disk.list().first { $0.hasSuffix("\(active)") } ?? "")
-                    sealed = (name, hosted.disk.clone(), hosted.host)
+            fixture.stage { $0.append(1, size: 900) }
+            while let write = try fixture.log.prepareFrame() {
+                try fixture.disk.write(write.file, at: write.offset, write.parts)
+                try fixture.disk.sync(write.file)
+                let active = fixture.log.activeSegment
+                fixture.model.completed(fixture.log.frameDurable(write))
+                let last = try StoreInspection(disk: fixture.disk).contents().segments.first { $0.number == active }
+                if fixture.log.activeSegment != active, let last, last.generation > 0 {
+                    let name = String(try fixture.disk.list().first { $0.hasSuffix("\(active)") } ?? "")
+                    sealed = (name, fixture.disk.clone(), fixture.model)
                 }
             }
-            let last = try #require(hosted.host.groups[1]?.last)
-            if last % 40 == 0 { try hosted.write { $0.snapshot(1, at: last, bytes: [1], chunk: 1) { _ in false } } }
-            try hosted.reclaim()
-            try hosted.log.prepareSegments()
+            let last = try #require(fixture.model.groups[1]?.last)
+            if last % 40 == 0 { try fixture.write { $0.snapshot(1, at: last, bytes: [1], chunk: 1) { _ in false } } }
+            try fixture.reclaim()
+            try fixture.log.prepareSegments()
         }
-        let (name, disk, host) = try #require(sealed)
+        let (name, disk, model) = try #require(sealed)
         var bytes = disk.contents(name)
         let trailer = Array(bytes.suffix(512))
         bytes.replaceSubrange((bytes.count - 512)..., with: repeatElement(0xA5, count: 512))
         disk.replace(name, with: bytes)
-        var again = try HostedLog(disk: disk, nextGroup: host.nextGroup)
+        var again = try ModeledLog(disk: disk, nextGroup: model.nextGroup)
         try again.write { $0.append(1, size: 100) }
         bytes = disk.contents(name)
         // Restore the original trailer, unless the log has overwritten that sector.
@@ -222,7 +222,7 @@ import Testing
             bytes.replaceSubrange((bytes.count - 512)..., with: trailer)
             disk.replace(name, with: bytes)
         }
-        #expect(try HostedLog(disk: disk, nextGroup: host.nextGroup).host.groups == again.host.groups)
+        #expect(try ModeledLog(disk: disk, nextGroup: model.nextGroup).model.groups == again.model.groups)
     }
 
     /// Segment 2 is lost, and only the header of the first frame in segment 3 reached the disk. The next frame reuses
@@ -280,7 +280,7 @@ import Testing
         }
         var log = try LogFixture()
         try log.append([.entry(message)])
-        try log.attest()
+        try log.writeSyncMarker()
         var bytes = log.disk.contents(firstSegment)
         bytes[8_192] ^= 1
         log.disk.replace(firstSegment, with: bytes)

@@ -28,7 +28,7 @@ import Testing
                     group: InspectionTests.group, index: LogIndex(10), term: Term(1), byteCount: 5,
                     live: [LogIndex(3)...LogIndex(4)])),
         ])
-        try log.attest()
+        try log.writeSyncMarker()
         return log.disk
     }
 
@@ -120,7 +120,7 @@ import Testing
         #expect(result.problems == [] && result.tornTails.count == 1 && result.frames == 1)
         #expect(result.tornTails.first?.what.contains("torn tail of 512 bytes") == true)
         // A sync marker proves that the frame was durable, so the same bit flip now counts as damage.
-        try log.attest()
+        try log.writeSyncMarker()
         let damaged = try verify(flip(log.disk, firstSegment, Int(last[0].offset)))
         #expect(damaged.tornTails == [] && damaged.problems.map(\.index) == [LogIndex(2)])
     }
@@ -136,17 +136,17 @@ import Testing
 
     /// A retired segment's file may remain, either for recycling or because of a crash before its removal.
     @Test func retiredSegmentFileIsNotReportedAsGap() throws {
-        var hosted = try HostedLog(disk: MemoryDisk())
-        try hosted.write { $0.create() }
+        var fixture = try ModeledLog(disk: MemoryDisk())
+        try fixture.write { $0.create() }
         for _ in 0..<200 {
-            try hosted.log.prepareSegments()
-            try hosted.write { $0.append(1, size: 900) }
+            try fixture.log.prepareSegments()
+            try fixture.write { $0.append(1, size: 900) }
         }
-        try hosted.write { $0.snapshot(1, at: 199, bytes: [1], chunk: 1) { _ in false } }
-        let retired = try hosted.reclaim()
-        #expect(try retired.contains { number in try hosted.disk.list().contains { $0.hasSuffix("0\(number)") } })
-        #expect(try verify(hosted.disk).problems == [])
-        #expect(try StoreInspection(disk: hosted.disk).contents().groups.allSatisfy(\.recovered.mayVote))
+        try fixture.write { $0.snapshot(1, at: 199, bytes: [1], chunk: 1) { _ in false } }
+        let retired = try fixture.reclaim()
+        #expect(try retired.contains { number in try fixture.disk.list().contains { $0.hasSuffix("0\(number)") } })
+        #expect(try verify(fixture.disk).problems == [])
+        #expect(try StoreInspection(disk: fixture.disk).contents().groups.allSatisfy(\.recovered.mayVote))
     }
 
     /// No footer refers to the active segment yet.

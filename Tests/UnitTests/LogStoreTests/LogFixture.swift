@@ -41,7 +41,7 @@ struct LogFixture {
         return completions
     }
 
-    mutating func attest() throws {
+    mutating func writeSyncMarker() throws {
         log.stageSyncMarker()
         try flush()
     }

@@ -24,7 +24,7 @@ import Testing
         try NextStartTests.withDisk { disk, path in
             #expect(try NextStart(on: disk) == NextStart())
             var nextStart = NextStart()
-            nextStart.leastIncarnation = Incarnation(1_700_000_000)
+            nextStart.minimumIncarnation = Incarnation(1_700_000_000)
             nextStart.acceptsOlderCopy = true
             try nextStart.write(to: disk)
             #expect(try NextStart(on: disk) == nextStart)
@@ -47,7 +47,7 @@ import Testing
             #expect(try disk.list() == ["lock", "lost+found", "next-start", "set-aside-1"])
             #expect(try FileManager.default.contentsOfDirectory(atPath: path + "/set-aside-1").sorted() == held)
             // Peers know the node's last incarnation, so the empty directory must continue after it.
-            #expect(nextStart.leastIncarnation == Incarnation(old.incarnation.rawValue + 1))
+            #expect(nextStart.minimumIncarnation == Incarnation(old.incarnation.rawValue + 1))
             let new = try NextStartTests.open(disk)
             #expect(new.isFresh && new.storeID != old.storeID)
             #expect(try nextStart.scheduleSetAside(on: disk) == "set-aside-2")

@@ -95,7 +95,7 @@ import Testing
         #expect(!log.log.needsSyncMarker)
         try log.append([.entry(entry(1))])
         #expect(log.log.needsSyncMarker)
-        try log.attest()
+        try log.writeSyncMarker()
         #expect(!log.log.needsSyncMarker)
         log.log.stageSyncMarker()
         let bare = try log.log.prepareFrame()
@@ -198,7 +198,7 @@ import Testing
     @Test func repairedEntryReplacesDamagedEntry() throws {
         var log = try LogFixture()
         let locations = try log.append([.entry(entry(1)), .entry(entry(2)), .entry(entry(3))])
-        try log.attest()
+        try log.writeSyncMarker()
         var bytes = log.disk.contents(firstSegment)
         bytes[Int(locations[1].offset) + 60] ^= 1
         log.disk.replace(firstSegment, with: bytes)

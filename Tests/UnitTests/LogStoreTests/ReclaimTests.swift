@@ -7,14 +7,14 @@ import Testing
     /// A log with one group and many small segments, everything in it durable.
     private func filled(
         entries count: Int = 60, size: Int = 900, disk: MemoryDisk = MemoryDisk()
-    ) throws -> HostedLog<MemoryDisk> {
-        var hosted = try HostedLog(disk: disk)
-        try hosted.write { $0.create() + $0.vote(1, for: 2) + $0.configure(1, "three nodes") }
+    ) throws -> ModeledLog<MemoryDisk> {
+        var fixture = try ModeledLog(disk: disk)
+        try fixture.write { $0.create() + $0.vote(1, for: 2) + $0.configure(1, "three nodes") }
         for _ in 0..<count {
-            try hosted.log.prepareSegments()
-            try hosted.write { $0.append(1, size: size) }
+            try fixture.log.prepareSegments()
+            try fixture.write { $0.append(1, size: size) }
         }
-        return hosted
+        return fixture
     }
 
     private func name(of segment: UInt32) -> String {
@@ -22,9 +22,9 @@ import Testing
         return "segment-" + String(repeating: "0", count: 10 - digits.count) + digits
     }
 
-    private func reopened(_ hosted: HostedLog<MemoryDisk>) throws -> HostedLog<MemoryDisk> {
-        let again = try HostedLog(disk: hosted.disk.clone(), nextGroup: hosted.host.nextGroup)
-        #expect(again.host.groups == hosted.host.groups && again.host.locations == hosted.host.locations)
+    private func reopened(_ fixture: ModeledLog<MemoryDisk>) throws -> ModeledLog<MemoryDisk> {
+        let again = try ModeledLog(disk: fixture.disk.clone(), nextGroup: fixture.model.nextGroup)
+        #expect(again.model.groups == fixture.model.groups && again.model.locations == fixture.model.locations)
         #expect(again.store.mayVote && again.store.groups.allSatisfy { $0.mayLead })
         try again.verifyEntries()
         return again
@@ -33,19 +33,19 @@ import Testing
     // MARK: Accounts
 
     @Test func liveBytesAreUnchangedByRestart() throws {
-        var hosted = try filled()
-        try hosted.write {
+        var fixture = try filled()
+        try fixture.write {
             $0.snapshot(1, at: 30, bytes: [UInt8](repeating: 7, count: 999), chunk: 300) { $0.isMultiple(of: 3) }
         }
-        let again = try reopened(hosted)
-        let accounts = hosted.log.segmentAccounts
+        let again = try reopened(fixture)
+        let accounts = fixture.log.segmentAccounts
         #expect(accounts.map(\.segment) == again.log.segmentAccounts.map(\.segment))
         #expect(accounts.map(\.liveRecords) == again.log.segmentAccounts.map(\.liveRecords))
         #expect(accounts.map(\.liveBytes) == again.log.segmentAccounts.map(\.liveBytes))
-        #expect(accounts.map(\.isSealed) == accounts.map { $0.segment != hosted.log.activeSegment })
+        #expect(accounts.map(\.isSealed) == accounts.map { $0.segment != fixture.log.activeSegment })
         // 40 entries, the group's creation, configuration and hard state, four chunks and a mark.
         #expect(accounts.reduce(0) { $0 + $1.liveRecords } == 48)
-        let entryBytes = hosted.host.locations.values.reduce(0) { $0 + Int($1.length) }
+        let entryBytes = fixture.model.locations.values.reduce(0) { $0 + Int($1.length) }
         // Ten live ranges of two bytes each.
         let controlBytes = "group 1".utf8.count + "three nodes".utf8.count + 999 + 4 * 8 + 8 + 1 + 10 * 2
         #expect(accounts.reduce(0) { $0 + $1.liveRecordBytes } == entryBytes + controlBytes)
@@ -53,73 +53,74 @@ import Testing
     }
 
     @Test func onlyTheNewestControlRecordsAreLive() throws {
-        var hosted = try HostedLog(disk: MemoryDisk())
-        try hosted.write { $0.create() }
+        var fixture = try ModeledLog(disk: MemoryDisk())
+        try fixture.write { $0.create() }
         for round in 0..<20 {
-            try hosted.write { $0.vote(1, for: 2) + $0.configure(1, "configuration \(round)") }
+            try fixture.write { $0.vote(1, for: 2) + $0.configure(1, "configuration \(round)") }
         }
-        #expect(hosted.log.segmentAccounts.map(\.liveRecords) == [3])
+        #expect(fixture.log.segmentAccounts.map(\.liveRecords) == [3])
         // A hard state with a lower term, or without the vote of the current one, is dead at once.
-        hosted.log.stage([.hardState(group: GroupID(1), term: Term(3), vote: NodeID(1))], ticket: 100)
-        hosted.log.stage([.hardState(group: GroupID(1), term: Term(20), vote: nil)], ticket: 101)
-        try hosted.flush()
-        #expect(hosted.log.segmentAccounts.map(\.liveRecords) == [3])
-        try hosted.write { $0.remove(1) }
-        #expect(hosted.log.segmentAccounts.map(\.liveRecords) == [1])
+        fixture.log.stage([.hardState(group: GroupID(1), term: Term(3), vote: NodeID(1))], ticket: 100)
+        fixture.log.stage([.hardState(group: GroupID(1), term: Term(20), vote: nil)], ticket: 101)
+        try fixture.flush()
+        #expect(fixture.log.segmentAccounts.map(\.liveRecords) == [3])
+        try fixture.write { $0.remove(1) }
+        #expect(fixture.log.segmentAccounts.map(\.liveRecords) == [1])
     }
 
     @Test func releasesAreCountedOnceAndUnknownSegmentsIgnored() throws {
-        var hosted = try filled(entries: 5)
-        let before = hosted.log.segmentAccounts[0]
-        let first = try #require(hosted.host.locations.values.first)
+        var fixture = try filled(entries: 5)
+        let before = fixture.log.segmentAccounts[0]
+        let first = try #require(fixture.model.locations.values.first)
         let release = SegmentRelease(segment: first.segment, bytes: 2 * Int(first.length), count: 2)
-        hosted.log.release([SegmentRelease(segment: 999, bytes: 1, count: 1), release])
-        let after = hosted.log.segmentAccounts[0]
+        fixture.log.release([SegmentRelease(segment: 999, bytes: 1, count: 1), release])
+        let after = fixture.log.segmentAccounts[0]
         #expect(after.liveRecords == before.liveRecords - 2)
         #expect(after.liveRecordBytes == before.liveRecordBytes - release.bytes)
-        hosted.log.release([SegmentRelease(segment: 1, bytes: .max, count: .max)])
-        #expect(hosted.log.segmentAccounts[0].liveBytes == 0)
+        fixture.log.release([SegmentRelease(segment: 1, bytes: .max, count: .max)])
+        #expect(fixture.log.segmentAccounts[0].liveBytes == 0)
     }
 
     // MARK: Reclamation
 
     @Test func mostlyLiveSegmentsAreNotReclaimed() throws {
-        var hosted = try filled(size: 1_800)
-        #expect(try hosted.reclaim().isEmpty)
+        var fixture = try filled(size: 1_800)
+        #expect(try fixture.reclaim().isEmpty)
     }
 
     @Test func deadSegmentsAreRetiredAndTheirNumbersNotReused() throws {
-        var hosted = try filled(entries: 100)
-        let before = try hosted.disk.segmentBytes()
-        try hosted.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { _ in false } }
-        let retired = try hosted.reclaim()
+        var fixture = try filled(entries: 100)
+        let before = try fixture.disk.segmentBytes()
+        try fixture.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { _ in false } }
+        let retired = try fixture.reclaim()
         #expect(retired.count >= 6)
-        #expect(try hosted.disk.segmentBytes() < before / 2)
-        let again = try reopened(hosted)
-        #expect(again.log.activeSegment == hosted.log.activeSegment)
+        #expect(try fixture.disk.segmentBytes() < before / 2)
+        let again = try reopened(fixture)
+        #expect(again.log.activeSegment == fixture.log.activeSegment)
         // The numbers are never used again.
         for _ in 0..<30 {
-            try hosted.log.prepareSegments()
-            try hosted.write { $0.append(1, size: 900) }
+            try fixture.log.prepareSegments()
+            try fixture.write { $0.append(1, size: 900) }
         }
-        #expect(hosted.log.segmentAccounts.allSatisfy { !retired.contains($0.segment) })
-        _ = try reopened(hosted)
+        #expect(fixture.log.segmentAccounts.allSatisfy { !retired.contains($0.segment) })
+        _ = try reopened(fixture)
     }
 
     @Test func sparseSegmentsAreCopiedAndEntriesStayReadable() throws {
-        var hosted = try filled(entries: 100)
-        let old = hosted.host.locations
-        try hosted.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { $0.isMultiple(of: 10) } }
-        let retired = try hosted.reclaim()
+        var fixture = try filled(entries: 100)
+        let old = fixture.model.locations
+        try fixture.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { $0.isMultiple(of: 10) } }
+        let retired = try fixture.reclaim()
         #expect(!retired.isEmpty)
-        try hosted.verifyEntries()
-        let moved = hosted.host.locations.filter { old[$0.key] != $0.value }
+        try fixture.verifyEntries()
+        let moved = fixture.model.locations.filter { old[$0.key] != $0.value }
         #expect(!moved.isEmpty)
-        _ = try reopened(hosted)
+        _ = try reopened(fixture)
         // Reading an old location returns the entry while the file exists and an error afterwards, never other bytes.
-        let names = try hosted.disk.list()
-        for (key, location) in old where hosted.host.locations[key] != location && retired.contains(location.segment) {
-            var reader = EntryReader(disk: hosted.disk)
+        let names = try fixture.disk.list()
+        for (key, location) in old where fixture.model.locations[key] != location && retired.contains(location.segment)
+        {
+            var reader = EntryReader(disk: fixture.disk)
             let name = name(of: location.segment)
             if names.contains(name) {
                 #expect(try reader.read(location).index == location.index)
@@ -130,16 +131,16 @@ import Testing
     }
 
     @Test func openDescriptorOfRecycledSegmentNeverReturnsWrongEntry() throws {
-        var hosted = try filled(entries: 100)
-        let old = hosted.host.locations.values.sorted { $0.index < $1.index }
-        var reader = EntryReader(disk: hosted.disk)
+        var fixture = try filled(entries: 100)
+        let old = fixture.model.locations.values.sorted { $0.index < $1.index }
+        var reader = EntryReader(disk: fixture.disk)
         for result in reader.read(old) { _ = try result.get() }
-        try hosted.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { _ in false } }
-        let retired = try hosted.reclaim()
+        try fixture.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { _ in false } }
+        let retired = try fixture.reclaim()
         for _ in 0..<60 {
-            try hosted.log.prepareSegments()
-            try hosted.write { $0.append(1, size: 900) }
-            try hosted.reclaim()
+            try fixture.log.prepareSegments()
+            try fixture.write { $0.append(1, size: 900) }
+            try fixture.reclaim()
         }
         for location in old where retired.contains(location.segment) {
             do throws(EntryReadFailure) {
@@ -156,137 +157,137 @@ import Testing
     }
 
     @Test func retiredSegmentFilesAreRecycled() throws {
-        var hosted = try filled(entries: 100)
-        try hosted.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { _ in false } }
-        #expect(try !hosted.reclaim().isEmpty)
-        let names = try hosted.disk.list()
+        var fixture = try filled(entries: 100)
+        try fixture.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { _ in false } }
+        #expect(try !fixture.reclaim().isEmpty)
+        let names = try fixture.disk.list()
         let count = names.count
         // New segments reuse old files. Recovery must ignore the old frames in those files.
         for _ in 0..<100 {
-            try hosted.log.prepareSegments()
-            try hosted.write { $0.append(1, size: 700) }
+            try fixture.log.prepareSegments()
+            try fixture.write { $0.append(1, size: 700) }
         }
-        try hosted.write { $0.snapshot(1, at: 190, bytes: [2], chunk: 1) { _ in false } }
-        try hosted.reclaim()
-        #expect(try hosted.disk.list().count <= count + 1)
-        for _ in 0..<3 { _ = try reopened(hosted) }
+        try fixture.write { $0.snapshot(1, at: 190, bytes: [2], chunk: 1) { _ in false } }
+        try fixture.reclaim()
+        #expect(try fixture.disk.list().count <= count + 1)
+        for _ in 0..<3 { _ = try reopened(fixture) }
     }
 
     @Test func unreadableLiveRecordPreventsReclaimingItsSegment() throws {
-        var hosted = try filled(entries: 100)
-        let location = try #require(hosted.host.locations[LogHost.Key(group: 1, index: 10)])
+        var fixture = try filled(entries: 100)
+        let location = try #require(fixture.model.locations[LogModel.Key(group: 1, index: 10)])
         let name = name(of: location.segment)
-        var bytes = hosted.disk.contents(name)
+        var bytes = fixture.disk.contents(name)
         bytes[Int(location.offset) + 70] ^= 1
-        hosted.disk.replace(name, with: bytes)
-        try hosted.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { $0.isMultiple(of: 10) } }
-        #expect(try !hosted.reclaim().contains(location.segment))
-        #expect(try hosted.disk.list().contains(name))
+        fixture.disk.replace(name, with: bytes)
+        try fixture.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { $0.isMultiple(of: 10) } }
+        #expect(try !fixture.reclaim().contains(location.segment))
+        #expect(try fixture.disk.list().contains(name))
         // Once the entry is repaired from a peer's copy, the segment can be reclaimed.
-        try hosted.write { _ in [.entry(entry(10, term: location.term.rawValue, group: 1, size: 900))] }
-        #expect(try hosted.reclaim().contains(location.segment))
-        _ = try reopened(hosted)
+        try fixture.write { _ in [.entry(entry(10, term: location.term.rawValue, group: 1, size: 900))] }
+        #expect(try fixture.reclaim().contains(location.segment))
+        _ = try reopened(fixture)
     }
 
     @Test func truncationRecordOutlivesTruncatedEntries() throws {
-        var hosted = try filled(entries: 40)
-        try hosted.write { $0.truncate(1, behind: 20) }
+        var fixture = try filled(entries: 40)
+        try fixture.write { $0.truncate(1, after: 20) }
         for _ in 0..<30 {
-            try hosted.log.prepareSegments()
-            try hosted.write { $0.append(1, size: 900) }
+            try fixture.log.prepareSegments()
+            try fixture.write { $0.append(1, size: 900) }
         }
         // Reclaim step by step, and recover from a copy of the disk after each retired segment.
         for _ in 0..<2_000 {
-            let progress = try hosted.reclaimStep()
+            let progress = try fixture.reclaimStep()
             if progress == .idle { break }
-            if progress == .waiting { try hosted.flush() }
-            if case .retired = progress { _ = try reopened(hosted) }
+            if progress == .waiting { try fixture.flush() }
+            if case .retired = progress { _ = try reopened(fixture) }
         }
-        try hosted.write { $0.remove(1) }
-        try hosted.write { $0.create() }
+        try fixture.write { $0.remove(1) }
+        try fixture.write { $0.create() }
         while true {
-            let progress = try hosted.reclaimStep()
+            let progress = try fixture.reclaimStep()
             if progress == .idle { break }
-            if progress == .waiting { try hosted.flush() }
-            if case .retired = progress { _ = try reopened(hosted) }
+            if progress == .waiting { try fixture.flush() }
+            if case .retired = progress { _ = try reopened(fixture) }
         }
         // The removed group's segments have been reclaimed.
-        #expect(hosted.log.segmentAccounts.count <= 3)
+        #expect(fixture.log.segmentAccounts.count <= 3)
     }
 
     /// Until a metadata snapshot covers the removal, a restart replays the command that created the group.
     @Test func removalRecordIsDroppedOnceMetadataSnapshotCoversIt() throws {
-        var hosted = try filled()
-        try hosted.write { $0.remove(1) }
-        func cycleSegments(_ hosted: inout HostedLog<MemoryDisk>) throws -> [GroupID] {
+        var fixture = try filled()
+        try fixture.write { $0.remove(1) }
+        func cycleSegments(_ fixture: inout ModeledLog<MemoryDisk>) throws -> [GroupID] {
             for _ in 0..<200 {
-                try hosted.log.prepareSegments()
-                hosted.log.stage([], ticket: 1_000)
-                try hosted.flush()
-                try hosted.reclaim()
+                try fixture.log.prepareSegments()
+                fixture.log.stage([], ticket: 1_000)
+                try fixture.flush()
+                try fixture.reclaim()
             }
-            return try HostedLog(disk: hosted.disk.clone()).store.removedGroups
+            return try ModeledLog(disk: fixture.disk.clone()).store.removedGroups
         }
-        #expect(try cycleSegments(&hosted) == [GroupID(1)])
+        #expect(try cycleSegments(&fixture) == [GroupID(1)])
         // A metadata snapshot that is written after a removal may still have a lower index than the removal.
-        try hosted.write { _ in [.groupRemoved(group: GroupID(75), at: LogIndex(75))] }
-        try hosted.write { _ in LogHost.snapshotRecords(0, at: 70, term: 1, bytes: [1], chunk: 1, live: []) }
-        #expect(try cycleSegments(&hosted) == [GroupID(75)])
-        try hosted.write { _ in LogHost.snapshotRecords(0, at: 80, term: 1, bytes: [1], chunk: 1, live: []) }
-        #expect(try cycleSegments(&hosted) == [])
+        try fixture.write { _ in [.groupRemoved(group: GroupID(75), at: LogIndex(75))] }
+        try fixture.write { _ in LogModel.snapshotRecords(0, at: 70, term: 1, bytes: [1], chunk: 1, live: []) }
+        #expect(try cycleSegments(&fixture) == [GroupID(75)])
+        try fixture.write { _ in LogModel.snapshotRecords(0, at: 80, term: 1, bytes: [1], chunk: 1, live: []) }
+        #expect(try cycleSegments(&fixture) == [])
     }
 
     // MARK: Lost and damaged data
 
     @Test func lostSegmentDisablesVotingButRetiredSegmentDoesNot() throws {
-        var hosted = try filled(entries: 100)
-        try hosted.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { $0 > 60 } }
-        let retired = try hosted.reclaim()
+        var fixture = try filled(entries: 100)
+        try fixture.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { $0 > 60 } }
+        let retired = try fixture.reclaim()
         #expect(!retired.isEmpty)
-        _ = try reopened(hosted)
-        for account in hosted.log.segmentAccounts {
+        _ = try reopened(fixture)
+        for account in fixture.log.segmentAccounts {
             let name = name(of: account.segment)
-            let copy = hosted.disk.clone()
+            let copy = fixture.disk.clone()
             copy.lose(name)
-            for _ in 0..<2 { #expect(try !HostedLog(disk: copy).store.mayVote, "\(name)") }
+            for _ in 0..<2 { #expect(try !ModeledLog(disk: copy).store.mayVote, "\(name)") }
         }
     }
 
     @Test func directoryWithoutLiveRecordsIsNotFresh() throws {
-        var hosted = try filled(entries: 60)
-        try hosted.write { $0.remove(1) }
+        var fixture = try filled(entries: 60)
+        try fixture.write { $0.remove(1) }
         // Fill and reclaim segments with empty frames, so that all of the group's segments are retired.
         for _ in 0..<200 {
-            try hosted.log.prepareSegments()
-            hosted.log.stage([], ticket: 1_000)
-            try hosted.flush()
-            try hosted.reclaim()
+            try fixture.log.prepareSegments()
+            fixture.log.stage([], ticket: 1_000)
+            try fixture.flush()
+            try fixture.reclaim()
         }
-        let again = try HostedLog(disk: hosted.disk)
+        let again = try ModeledLog(disk: fixture.disk)
         #expect(!again.store.isFresh && again.store.mayVote)
     }
 
     @Test func snapshotDamageIsRememberedAfterItsSegmentIsReclaimed() throws {
-        var hosted = try filled(entries: 60)
+        var fixture = try filled(entries: 60)
         let pattern = (0..<200).map { UInt8(255 - $0) }
-        try hosted.write { $0.snapshot(1, at: 60, bytes: pattern, chunk: 300) { _ in false } }
-        hosted.log.stageSyncMarker()
-        try hosted.flush()
-        #expect(try !hosted.reclaim().isEmpty)
-        let segment = hosted.log.activeSegment
+        try fixture.write { $0.snapshot(1, at: 60, bytes: pattern, chunk: 300) { _ in false } }
+        fixture.log.stageSyncMarker()
+        try fixture.flush()
+        #expect(try !fixture.reclaim().isEmpty)
+        let segment = fixture.log.activeSegment
         let name = name(of: segment)
         var retired: [UInt32] = []
-        var bytes = hosted.disk.contents(name)
+        var bytes = fixture.disk.contents(name)
         let index = try #require(bytes.indices.dropLast(199).first { Array(bytes[$0..<$0 + 200]) == pattern })
         bytes[index] ^= 1
-        hosted.disk.replace(name, with: bytes)
+        fixture.disk.replace(name, with: bytes)
         for newGroup in 100..<104 as Range<UInt64> {
-            var again = try HostedLog(disk: hosted.disk, nextGroup: 2)
+            var again = try ModeledLog(disk: fixture.disk, nextGroup: 2)
             let group = try #require(again.store.groups.first)
             #expect(!group.mayVote && !group.mayLead && group.snapshot == nil)
             // Drop the unusable group. A new group then leaves sparse segments, which reclamation copies.
-            again.host = LogHost()
-            again.host.nextGroup = newGroup
+            again.model = LogModel()
+            again.model.nextGroup = newGroup
             try again.write { $0.create() }
             for _ in 0..<60 {
                 try again.log.prepareSegments()
@@ -298,27 +299,27 @@ import Testing
         // The segment with the snapshot mark has been retired too.
         #expect(retired.contains(segment))
         // A snapshot at a lower index does not repair the group, because later entries are still missing.
-        var restarted = try HostedLog(disk: hosted.disk, nextGroup: 2)
-        try restarted.write { _ in LogHost.snapshotRecords(1, at: 40, term: 1, bytes: [1], chunk: 1, live: []) }
-        let short = try #require(try HostedLog(disk: hosted.disk, nextGroup: 2).store.groups.first)
+        var restarted = try ModeledLog(disk: fixture.disk, nextGroup: 2)
+        try restarted.write { _ in LogModel.snapshotRecords(1, at: 40, term: 1, bytes: [1], chunk: 1, live: []) }
+        let short = try #require(try ModeledLog(disk: fixture.disk, nextGroup: 2).store.groups.first)
         #expect(!short.mayVote && !short.mayLead && short.snapshot?.index == LogIndex(40))
         // A snapshot at a higher index repairs the group.
-        var repaired = try HostedLog(disk: hosted.disk, nextGroup: 2)
-        try repaired.write { _ in LogHost.snapshotRecords(1, at: 70, term: 1, bytes: [1], chunk: 1, live: []) }
-        let group = try #require(try HostedLog(disk: hosted.disk, nextGroup: 2).store.groups.first)
+        var repaired = try ModeledLog(disk: fixture.disk, nextGroup: 2)
+        try repaired.write { _ in LogModel.snapshotRecords(1, at: 70, term: 1, bytes: [1], chunk: 1, live: []) }
+        let group = try #require(try ModeledLog(disk: fixture.disk, nextGroup: 2).store.groups.first)
         #expect(group.mayVote && group.mayLead && group.snapshot?.index == LogIndex(70))
     }
 
     @Test func damagedFooterBlocksNeitherRecoveryNorReclamation() throws {
-        let hosted = try filled(entries: 100)
+        let fixture = try filled(entries: 100)
         for number in 2...4 {
-            let copy = hosted.disk.clone()
+            let copy = fixture.disk.clone()
             let name = name(of: UInt32(number))
             var bytes = copy.contents(name)
             bytes[bytes.count - 500] ^= 1
             copy.replace(name, with: bytes)
-            var again = try HostedLog(disk: copy, nextGroup: 2)
-            #expect(again.store.mayVote && again.host.groups == hosted.host.groups)
+            var again = try ModeledLog(disk: copy, nextGroup: 2)
+            #expect(again.store.mayVote && again.model.groups == fixture.model.groups)
             try again.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { $0.isMultiple(of: 10) } }
             #expect(try again.reclaim().contains(UInt32(number)))
             _ = try reopened(again)
@@ -328,21 +329,21 @@ import Testing
     // MARK: Crashes
 
     @Test func aCrashAtAnyStepOfReclamationLosesNothing() throws {
-        let hosted = try filled(entries: 40)
-        let before = hosted.host.groups
+        let fixture = try filled(entries: 40)
+        let before = fixture.model.groups
         var ends = 0
         var operations = 0
         while ends < 3 {
             operations += 1
-            let copy = hosted.disk.clone()
+            let copy = fixture.disk.clone()
             let stopping = StoppingDisk(copy, stopAfter: operations)
             var after = before
             var isDurable = false
             do {
-                var log = try HostedLog(disk: stopping, nextGroup: 2, seed: UInt64(operations))
+                var log = try ModeledLog(disk: stopping, nextGroup: 2, seed: UInt64(operations))
                 defer { isDurable = log.completed > 0 }
                 log.stage { $0.snapshot(1, at: 39, bytes: [5, 6], chunk: 1) { $0.isMultiple(of: 9) } }
-                after = log.host.groups
+                after = log.model.groups
                 try log.flush()
                 try log.reclaim()
                 // A spare file is recycled, too.
@@ -359,9 +360,9 @@ import Testing
                 var random = SeededRandom(seed: seed)
                 crashed.crash(&random)
                 for _ in 0..<2 {
-                    let again = try HostedLog(disk: crashed, nextGroup: 2)
+                    let again = try ModeledLog(disk: crashed, nextGroup: 2)
                     #expect(again.store.mayVote && again.store.groups.allSatisfy { $0.mayVote && $0.mayLead })
-                    let found = again.host.groups
+                    let found = again.model.groups
                     #expect(found == after || (found == before && !isDurable), "\(operations) operations")
                     try again.verifyEntries()
                 }
@@ -372,22 +373,22 @@ import Testing
     }
 
     @Test func retiredSegmentListSurvivesDamageToOneCopy() throws {
-        var hosted = try filled(entries: 100)
-        try hosted.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { _ in false } }
-        try hosted.reclaim()
-        let image = hosted.disk.contents("store")
+        var fixture = try filled(entries: 100)
+        try fixture.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { _ in false } }
+        try fixture.reclaim()
+        let image = fixture.disk.contents("store")
         #expect(image.count > 12_288)
         let listOffsets = image.indices.filter { $0 >= 8_192 && image[$0] != 0 }
         #expect(listOffsets.count >= 16)
         for index in listOffsets {
-            let copy = hosted.disk.clone()
+            let copy = fixture.disk.clone()
             var bytes = image
             bytes[index] ^= 4
             copy.replace("store", with: bytes)
-            #expect(try HostedLog(disk: copy).store.mayVote)
+            #expect(try ModeledLog(disk: copy).store.mayVote)
             bytes[index < 12_288 ? index + 4_096 : index - 4_096] ^= 4
             copy.replace("store", with: bytes)
-            #expect(throws: LogStoreFailure.identityDamaged) { try HostedLog(disk: copy) }
+            #expect(throws: LogStoreFailure.identityDamaged) { try ModeledLog(disk: copy) }
         }
     }
 }

@@ -12,21 +12,21 @@ import Testing
     }
 
     /// Returns a log of many small segments. The first segment has the group's control records.
-    private func filled(entries count: Int = 70, size: Int = 900) throws -> HostedLog<MemoryDisk> {
-        var hosted = try HostedLog(disk: MemoryDisk())
-        try hosted.write { $0.create() + $0.vote(1, for: 2) + $0.configure(1, "three nodes") }
+    private func filled(entries count: Int = 70, size: Int = 900) throws -> ModeledLog<MemoryDisk> {
+        var fixture = try ModeledLog(disk: MemoryDisk())
+        try fixture.write { $0.create() + $0.vote(1, for: 2) + $0.configure(1, "three nodes") }
         for _ in 0..<count {
-            try hosted.log.prepareSegments()
-            try hosted.write { $0.append(1, size: size) }
+            try fixture.log.prepareSegments()
+            try fixture.write { $0.append(1, size: size) }
         }
-        return hosted
+        return fixture
     }
 
     /// Runs one scrub pass and returns the reports of the damaged segments.
-    private func scrub(_ hosted: inout HostedLog<MemoryDisk>) -> [ScrubReport] {
+    private func scrub(_ fixture: inout ModeledLog<MemoryDisk>) -> [ScrubReport] {
         var reports: [ScrubReport] = []
-        while let job = hosted.log.nextScrub() {
-            let report = hosted.log.scrubbed(job.run(on: hosted.disk))
+        while let job = fixture.log.nextScrub() {
+            let report = fixture.log.scrubbed(job.run(on: fixture.disk))
             if !report.isClean { reports.append(report) }
         }
         return reports
@@ -39,83 +39,83 @@ import Testing
     }
 
     @Test func aPassReadsEverySealedSegmentAndFindsNothingInACleanStore() throws {
-        var hosted = try filled()
+        var fixture = try filled()
         for _ in 0..<2 {
             var read: [UInt32] = []
-            while let job = hosted.log.nextScrub() {
-                let report = hosted.log.scrubbed(job.run(on: hosted.disk))
+            while let job = fixture.log.nextScrub() {
+                let report = fixture.log.scrubbed(job.run(on: fixture.disk))
                 #expect(report.isClean && report.bytes >= 16 << 10)
                 read.append(job.segment)
             }
-            #expect(read == hosted.log.segmentAccounts.filter(\.isSealed).map(\.segment) && read.count >= 3)
+            #expect(read == fixture.log.segmentAccounts.filter(\.isSealed).map(\.segment) && read.count >= 3)
         }
         // Repeat after a restart, when the log knows the segments only from their footers.
-        var again = try HostedLog(disk: hosted.disk.clone(), nextGroup: 2)
+        var again = try ModeledLog(disk: fixture.disk.clone(), nextGroup: 2)
         #expect(scrub(&again).isEmpty)
     }
 
     @Test func passEndsEvenIfLogKeepsGrowing() throws {
-        var hosted = try filled()
+        var fixture = try filled()
         var read = 0
-        let sealed = hosted.log.segmentAccounts.count { $0.isSealed }
-        while let job = hosted.log.nextScrub() {
-            _ = hosted.log.scrubbed(job.run(on: hosted.disk))
+        let sealed = fixture.log.segmentAccounts.count { $0.isSealed }
+        while let job = fixture.log.nextScrub() {
+            _ = fixture.log.scrubbed(job.run(on: fixture.disk))
             read += 1
             for _ in 0..<20 {
-                try hosted.log.prepareSegments()
-                try hosted.write { $0.append(1, size: 900) }
+                try fixture.log.prepareSegments()
+                try fixture.write { $0.append(1, size: 900) }
             }
         }
         #expect(read == sealed)
     }
 
     @Test func aLogWithoutSealedSegmentsIsIdle() throws {
-        var hosted = try filled(entries: 1)
-        #expect(hosted.log.nextScrub() == nil)
+        var fixture = try filled(entries: 1)
+        #expect(fixture.log.nextScrub() == nil)
     }
 
     @Test func flippingAnyNonzeroByteOfSealedSegmentIsDetected() throws {
-        var hosted = try filled()
-        let image = hosted.disk.contents(ScrubTests.name(of: 1))
+        var fixture = try filled()
+        let image = fixture.disk.contents(ScrubTests.name(of: 1))
         for position in image.indices where image[position] != 0 {
-            flip(hosted.disk, 1, position)
-            let next = hosted.log.nextScrub()
+            flip(fixture.disk, 1, position)
+            let next = fixture.log.nextScrub()
             let job = try #require(next)
             #expect(job.segment == 1)
-            #expect(!hosted.log.scrubbed(job.run(on: hosted.disk)).isClean, "byte \(position)")
-            while hosted.log.nextScrub() != nil {}
-            hosted.disk.replace(ScrubTests.name(of: 1), with: image)
+            #expect(!fixture.log.scrubbed(job.run(on: fixture.disk)).isClean, "byte \(position)")
+            while fixture.log.nextScrub() != nil {}
+            fixture.disk.replace(ScrubTests.name(of: 1), with: image)
         }
     }
 
     @Test func damagedEntryIsReportedWithItsLocation() throws {
-        var hosted = try filled()
-        for (_, location) in hosted.host.locations where location.segment < hosted.log.activeSegment {
-            flip(hosted.disk, location.segment, Int(location.offset + location.length) - 1)
-            let reports = scrub(&hosted)
+        var fixture = try filled()
+        for (_, location) in fixture.model.locations where location.segment < fixture.log.activeSegment {
+            flip(fixture.disk, location.segment, Int(location.offset + location.length) - 1)
+            let reports = scrub(&fixture)
             #expect(reports.map(\.entries) == [[location]])
             #expect(reports.allSatisfy { $0.problems.isEmpty && $0.records.isEmpty })
-            flip(hosted.disk, location.segment, Int(location.offset + location.length) - 1)
+            flip(fixture.disk, location.segment, Int(location.offset + location.length) - 1)
         }
-        #expect(scrub(&hosted).isEmpty)
+        #expect(scrub(&fixture).isEmpty)
     }
 
     @Test func repairedEntryIsReadFromItsNewLocation() throws {
-        var hosted = try filled()
-        let location = try #require(hosted.host.locations[LogHost.Key(group: 1, index: 10)])
-        flip(hosted.disk, location.segment, Int(location.offset) + 70)
-        #expect(scrub(&hosted).flatMap(\.entries) == [location])
-        try hosted.write { _ in [.entry(entry(10, term: location.term.rawValue, group: 1, size: 900))] }
-        try hosted.verifyEntries()
-        #expect(hosted.host.locations[LogHost.Key(group: 1, index: 10)] != location)
+        var fixture = try filled()
+        let location = try #require(fixture.model.locations[LogModel.Key(group: 1, index: 10)])
+        flip(fixture.disk, location.segment, Int(location.offset) + 70)
+        #expect(scrub(&fixture).flatMap(\.entries) == [location])
+        try fixture.write { _ in [.entry(entry(10, term: location.term.rawValue, group: 1, size: 900))] }
+        try fixture.verifyEntries()
+        #expect(fixture.model.locations[LogModel.Key(group: 1, index: 10)] != location)
     }
 
     @Test func damagedConfigurationIsDistinguishedFromAbsentOne() throws {
-        let hosted = try filled()
-        let (segment, index) = try #require(find(Array("three nodes".utf8), hosted))
-        flip(hosted.disk, segment, index)
+        let fixture = try filled()
+        let (segment, index) = try #require(find(Array("three nodes".utf8), fixture))
+        flip(fixture.disk, segment, index)
         var random = SeededRandom(seed: 2)
-        let (_, store) = try NodeLog.open(disk: hosted.disk, configuration: LogFixture.small, randomness: &random)
+        let (_, store) = try NodeLog.open(disk: fixture.disk, configuration: LogFixture.small, randomness: &random)
         let group = try #require(store.group(1))
         #expect(group.configuration == Bytes() && !group.mayVote && !group.mayLead)
         // `lostThrough` is only an upper bound on the last index of the log.
@@ -123,33 +123,33 @@ import Testing
     }
 
     @Test func damagedControlRecordsAreReportedOnlyWhileLive() throws {
-        var hosted = try filled()
+        var fixture = try filled()
         let state = (0..<200).map { UInt8(255 - $0) }
-        try hosted.write { $0.snapshot(1, at: 40, bytes: state, chunk: 300) { _ in true } }
+        try fixture.write { $0.snapshot(1, at: 40, bytes: state, chunk: 300) { _ in true } }
         for _ in 0..<30 {
-            try hosted.log.prepareSegments()
-            try hosted.write { $0.append(1, size: 900) }
+            try fixture.log.prepareSegments()
+            try fixture.write { $0.append(1, size: 900) }
         }
         let texts: [([UInt8], DamagedRecord.Kind)] = [
             (Array("group 1".utf8), .groupCreated), (Array("three nodes".utf8), .configuration), (state, .snapshot),
         ]
         for (text, kind) in texts {
-            let (segment, index) = try #require(find(text, hosted))
-            flip(hosted.disk, segment, index)
-            let reports = scrub(&hosted)
+            let (segment, index) = try #require(find(text, fixture))
+            flip(fixture.disk, segment, index)
+            let reports = scrub(&fixture)
             let record = try #require(reports.flatMap(\.records).first { $0.kind == kind })
             #expect(record.group == GroupID(1) && record.segment == segment)
             #expect(record.offset <= index && record.offset > index - 20)
         }
         // Damage to a superseded record is not reported.
-        try hosted.write { $0.configure(1, "five nodes") + [.groupCreated(group: GroupID(1), Bytes("group 1"))] }
-        try hosted.write { $0.snapshot(1, at: 60, bytes: [1], chunk: 1) { _ in true } }
-        #expect(scrub(&hosted).isEmpty)
+        try fixture.write { $0.configure(1, "five nodes") + [.groupCreated(group: GroupID(1), Bytes("group 1"))] }
+        try fixture.write { $0.snapshot(1, at: 60, bytes: [1], chunk: 1) { _ in true } }
+        #expect(scrub(&fixture).isEmpty)
     }
 
-    private func find(_ text: [UInt8], _ hosted: HostedLog<MemoryDisk>) -> (UInt32, Int)? {
-        for account in hosted.log.segmentAccounts where account.isSealed {
-            let bytes = hosted.disk.contents(ScrubTests.name(of: account.segment))
+    private func find(_ text: [UInt8], _ fixture: ModeledLog<MemoryDisk>) -> (UInt32, Int)? {
+        for account in fixture.log.segmentAccounts where account.isSealed {
+            let bytes = fixture.disk.contents(ScrubTests.name(of: account.segment))
             let starts = bytes.indices.dropLast(text.count)
             if let index = starts.first(where: {
                 bytes[$0] == text[0] && bytes[$0..<$0 + text.count].elementsEqual(text)
@@ -165,11 +165,11 @@ import Testing
     /// Live records are copied out of a segment with a damaged header, frame or footer, and survive a restart.
     @Test func damagedSegmentIsEvacuatedAndRetired() throws {
         // The segments are mostly live, so only damage triggers reclamation.
-        let hosted = try filled(size: 1_800)
-        let length = hosted.disk.contents(ScrubTests.name(of: 2)).count
+        let fixture = try filled(size: 1_800)
+        let length = fixture.disk.contents(ScrubTests.name(of: 2)).count
         // Both header copies, the first frame's header, the footer, and the trailer.
         for position in [10, 2_060, 4_100, length - 600, length - 512 + 20] {
-            var copy = try HostedLog(disk: hosted.disk.clone(), nextGroup: 2)
+            var copy = try ModeledLog(disk: fixture.disk.clone(), nextGroup: 2)
             #expect(scrub(&copy).isEmpty)
             flip(copy.disk, 2, position)
             let reports = scrub(&copy)
@@ -179,49 +179,49 @@ import Testing
             #expect(retired == [2], "byte \(position)")
             try copy.verifyEntries()
             #expect(scrub(&copy).isEmpty)
-            let again = try HostedLog(disk: copy.disk.clone(), nextGroup: 2)
-            #expect(again.host.groups == hosted.host.groups && again.host.locations == copy.host.locations)
+            let again = try ModeledLog(disk: copy.disk.clone(), nextGroup: 2)
+            #expect(again.model.groups == fixture.model.groups && again.model.locations == copy.model.locations)
             #expect(again.store.mayVote && again.store.groups.allSatisfy { $0.mayLead })
         }
     }
 
     /// With both the footer and the last frame's header damaged, the segment may hold unknown live records.
     @Test func segmentWithUnknownContentsIsNotRetired() throws {
-        var hosted = try filled(size: 1_800)
+        var fixture = try filled(size: 1_800)
         let name = ScrubTests.name(of: 2)
-        var bytes = hosted.disk.contents(name)
-        let last = try #require(hosted.host.locations.values.filter { $0.segment == 2 }.max { $0.offset < $1.offset })
+        var bytes = fixture.disk.contents(name)
+        let last = try #require(fixture.model.locations.values.filter { $0.segment == 2 }.max { $0.offset < $1.offset })
         // Damage the footer and the header of the last frame, whose only copy is in the next segment.
         bytes[Int(last.offset) / 512 * 512 + 8] ^= 1
         bytes[bytes.count - 600] ^= 1
-        hosted.disk.replace(name, with: bytes)
-        #expect(scrub(&hosted).contains { $0.segment == 2 && !$0.problems.isEmpty })
-        let retired = try hosted.reclaim()
+        fixture.disk.replace(name, with: bytes)
+        #expect(scrub(&fixture).contains { $0.segment == 2 && !$0.problems.isEmpty })
+        let retired = try fixture.reclaim()
         #expect(retired == [])
-        try hosted.verifyEntries()
+        try fixture.verifyEntries()
     }
 
     /// Reclamation skips the damaged segment until a scrub has checked it.
     @Test func damagedSegmentWithoutLiveRecordsIsRetiredAfterScrub() throws {
-        var hosted = try filled(entries: 100)
-        flip(hosted.disk, 2, hosted.disk.contents(ScrubTests.name(of: 2)).count - 500)
-        try hosted.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { _ in false } }
-        let retired = try hosted.reclaim()
+        var fixture = try filled(entries: 100)
+        flip(fixture.disk, 2, fixture.disk.contents(ScrubTests.name(of: 2)).count - 500)
+        try fixture.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { _ in false } }
+        let retired = try fixture.reclaim()
         #expect(retired.contains(3) && !retired.contains(2))
-        #expect(scrub(&hosted).map(\.segment) == [2])
-        #expect(try hosted.reclaim() == [2])
-        try hosted.verifyEntries()
+        #expect(scrub(&fixture).map(\.segment) == [2])
+        #expect(try fixture.reclaim() == [2])
+        try fixture.verifyEntries()
     }
 
     /// A transient read error is not damage.
     @Test func unreadableSegmentIsReportedOnlyAfterTwoConsecutivePasses() throws {
-        var hosted = try filled()
-        let disk = RefusingDisk(hosted.disk)
+        var fixture = try filled()
+        let disk = RefusingDisk(fixture.disk)
         disk.refuse(ScrubTests.name(of: 2), 0..<1 << 30)
         func reports() -> [UInt32] {
             var reports: [UInt32] = []
-            while let job = hosted.log.nextScrub() {
-                if !hosted.log.scrubbed(job.run(on: disk)).isClean { reports.append(job.segment) }
+            while let job = fixture.log.nextScrub() {
+                if !fixture.log.scrubbed(job.run(on: disk)).isClean { reports.append(job.segment) }
             }
             return reports
         }
@@ -234,56 +234,56 @@ import Testing
     }
 
     @Test func aSegmentThatIsMissingIsReported() throws {
-        var hosted = try filled()
-        hosted.disk.lose(ScrubTests.name(of: 2))
-        #expect(scrub(&hosted).map(\.segment) == [2])
+        var fixture = try filled()
+        fixture.disk.lose(ScrubTests.name(of: 2))
+        #expect(scrub(&fixture).map(\.segment) == [2])
     }
 
     @Test func segmentRecycledDuringScrubIsNotReported() throws {
-        var hosted = try filled(entries: 100)
+        var fixture = try filled(entries: 100)
         var jobs: [ScrubJob] = []
-        while let job = hosted.log.nextScrub() { jobs.append(job) }
-        try hosted.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { _ in false } }
-        let retired = try hosted.reclaim()
+        while let job = fixture.log.nextScrub() { jobs.append(job) }
+        try fixture.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { _ in false } }
+        let retired = try fixture.reclaim()
         for _ in 0..<60 {
-            try hosted.log.prepareSegments()
-            try hosted.write { $0.append(1, size: 900) }
-            try hosted.reclaim()
+            try fixture.log.prepareSegments()
+            try fixture.write { $0.append(1, size: 900) }
+            try fixture.reclaim()
         }
         #expect(retired.count > 3)
         for job in jobs {
-            let outcome = job.run(on: hosted.disk)
-            #expect(hosted.log.scrubbed(outcome).isClean, "segment \(job.segment)")
+            let outcome = job.run(on: fixture.disk)
+            #expect(fixture.log.scrubbed(outcome).isClean, "segment \(job.segment)")
         }
-        #expect(scrub(&hosted).isEmpty)
+        #expect(scrub(&fixture).isEmpty)
     }
 
     @Test func staleDescriptorOfRecycledSegmentIsNotReported() throws {
-        var hosted = try filled(entries: 100)
-        let disk = SwitchingDisk(hosted.disk)
+        var fixture = try filled(entries: 100)
+        let disk = SwitchingDisk(fixture.disk)
         // The job's descriptor refers to a file that has since been recycled as another segment. Skip the first
         // segment, because it holds live control records.
-        _ = hosted.log.nextScrub()
-        let next = hosted.log.nextScrub()
+        _ = fixture.log.nextScrub()
+        let next = fixture.log.nextScrub()
         let job = try #require(next)
-        disk.file = try hosted.disk.open(ScrubTests.name(of: job.segment))
-        try hosted.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { _ in false } }
-        #expect(try hosted.reclaim().contains(job.segment))
+        disk.file = try fixture.disk.open(ScrubTests.name(of: job.segment))
+        try fixture.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { _ in false } }
+        #expect(try fixture.reclaim().contains(job.segment))
         for _ in 0..<60 {
-            try hosted.log.prepareSegments()
-            try hosted.write { $0.append(1, size: 900) }
+            try fixture.log.prepareSegments()
+            try fixture.write { $0.append(1, size: 900) }
         }
-        #expect(hosted.log.scrubbed(job.run(on: disk)).isClean)
+        #expect(fixture.log.scrubbed(job.run(on: disk)).isClean)
     }
 
     @Test func cancelledScrubStopsReading() throws {
-        var hosted = try filled()
-        let next = hosted.log.nextScrub()
+        var fixture = try filled()
+        let next = fixture.log.nextScrub()
         let job = try #require(next)
-        let disk = RefusingDisk(hosted.disk)
+        let disk = RefusingDisk(fixture.disk)
         _ = job.run(on: disk)
         for count in 0...disk.reads {
-            let disk = RefusingDisk(hosted.disk)
+            let disk = RefusingDisk(fixture.disk)
             disk.cancel(after: count)
             _ = job.run(on: disk)
             // Each stage of the check may attempt one more read before it sees the cancellation.
@@ -295,13 +295,13 @@ import Testing
 
     @Test func writerScrubsInBackground() async throws {
         let disk = MemoryDisk()
-        var hosted = try HostedLog(disk: disk)
-        try hosted.write { $0.create() }
+        var fixture = try ModeledLog(disk: disk)
+        try fixture.write { $0.create() }
         for _ in 0..<40 {
-            try hosted.log.prepareSegments()
-            try hosted.write { $0.append(1, size: 900) }
+            try fixture.log.prepareSegments()
+            try fixture.write { $0.append(1, size: 900) }
         }
-        let location = try #require(hosted.host.locations[LogHost.Key(group: 1, index: 10)])
+        let location = try #require(fixture.model.locations[LogModel.Key(group: 1, index: 10)])
         flip(disk, location.segment, Int(location.offset) + 70)
         var random = SeededRandom(seed: 2)
         let (log, _) = try NodeLog.open(disk: disk, configuration: LogFixture.small, randomness: &random)
@@ -324,10 +324,10 @@ import Testing
     }
 
     @Test func runningScrubDoesNotDelayShutdown() async throws {
-        let hosted = try filled()
+        let fixture = try filled()
         var random = SeededRandom(seed: 2)
         let (log, _) = try NodeLog.open(
-            disk: hosted.disk, configuration: LogFixture.small, randomness: &random)
+            disk: fixture.disk, configuration: LogFixture.small, randomness: &random)
         var configuration = ScrubConfiguration()
         configuration.interval = .milliseconds(1)
         // A segment would take hours.

@@ -38,21 +38,21 @@ private final class Inbox<Element: Sendable>: Sendable {
 }
 
 /// A host that callbacks and the test share.
-private final class SharedHost: Sendable {
-    private let host = Mutex(LogHost())
+private final class SharedModel: Sendable {
+    private let model = Mutex(LogModel())
 
-    func records(_ make: (inout LogHost) -> [LogRecord]) -> [LogRecord] { host.withLock { make(&$0) } }
-    func completed(_ completions: [LogCompletion]) { host.withLock { $0.completed(completions) } }
-    func relocated(_ relocations: [Relocation]) { host.withLock { $0.relocated(relocations) } }
-    func isLive(_ locations: [EntryLocation]) -> [Bool] { host.withLock { $0.isLive(locations) } }
-    func takeReleases() -> [SegmentRelease] { host.withLock { $0.takeReleases() } }
+    func records(_ make: (inout LogModel) -> [LogRecord]) -> [LogRecord] { model.withLock { make(&$0) } }
+    func completed(_ completions: [LogCompletion]) { model.withLock { $0.completed(completions) } }
+    func relocated(_ relocations: [Relocation]) { model.withLock { $0.relocated(relocations) } }
+    func isLive(_ locations: [EntryLocation]) -> [Bool] { model.withLock { $0.isLive(locations) } }
+    func takeReleases() -> [SegmentRelease] { model.withLock { $0.takeReleases() } }
     func location(_ index: UInt64) -> EntryLocation? {
-        host.withLock { $0.locations[LogHost.Key(group: 1, index: index)] }
+        model.withLock { $0.locations[LogModel.Key(group: 1, index: index)] }
     }
     /// Returns whether the recovered log has the same groups and entry locations as the host.
     func holds(_ store: RecoveredStore) -> Bool {
-        let found = LogHost(store, nextGroup: 1)
-        return host.withLock { $0.groups == found.groups && $0.locations == found.locations }
+        let found = LogModel(store, nextGroup: 1)
+        return model.withLock { $0.groups == found.groups && $0.locations == found.locations }
     }
 }
 
@@ -104,7 +104,7 @@ private final class SharedHost: Sendable {
         let completions = Inbox<LogCompletion>()
         let failures = Inbox<LogStoreFailure>()
         let retirements = Inbox<UInt32>()
-        let host = SharedHost()
+        let model = SharedModel()
         // More than a MiB is released, which wakes the writer.
         let count: UInt64 = 900
         var configuration = configuration
@@ -118,29 +118,29 @@ private final class SharedHost: Sendable {
             let writer = LogWriter(
                 log: log,
                 onCompletion: {
-                    host.completed($0)
+                    model.completed($0)
                     completions.add($0)
                 }, onFailure: { failures.add([$0]) },
-                isLive: { locations, answer in answer(host.isLive(locations)) },
-                onRelocation: { host.relocated($0) },
+                isLive: { locations, answer in answer(model.isLive(locations)) },
+                onRelocation: { model.relocated($0) },
                 onRetirement: {
                     reader.forget($0)
                     retirements.add($0)
                 })
-            writer.submit(host.records { $0.create() }, ticket: 1)
-            for index in 1...count { writer.submit(host.records { $0.append(1, size: 1_500) }, ticket: index + 1) }
+            writer.submit(model.records { $0.create() }, ticket: 1)
+            for index in 1...count { writer.submit(model.records { $0.append(1, size: 1_500) }, ticket: index + 1) }
             _ = await completions.wait(for: Int(count) + 1)
-            let old = try #require(host.location(1))
+            let old = try #require(model.location(1))
             // The reader has the segment open when it is retired.
             let before = Inbox<Result<Entry, EntryReadFailure>>()
             reader.submit([old]) { before.add($0) }
             _ = await before.wait(for: 1)
             writer.submit(
-                host.records {
+                model.records {
                     $0.snapshot(1, at: 890, bytes: [1, 2, 3], chunk: 2) { $0 > 100 && $0.isMultiple(of: 20) }
                 },
                 ticket: count + 2)
-            writer.release(host.takeReleases())
+            writer.release(model.takeReleases())
             // At least a dozen segments of 64 KiB are dead or sparse.
             let retired = await retirements.wait(for: 8)
             #expect(retired.contains(old.segment))
@@ -149,7 +149,7 @@ private final class SharedHost: Sendable {
             while FileManager.default.fileExists(atPath: directory + "/" + LogSegmentName.name(of: old.segment)) {
                 ticket += 1
                 try #require(ticket < 2 * count)
-                writer.submit(host.records { $0.append(1, size: 1_500) }, ticket: ticket)
+                writer.submit(model.records { $0.append(1, size: 1_500) }, ticket: ticket)
                 _ = await completions.wait(for: Int(ticket))
             }
             let results = Inbox<Result<Entry, EntryReadFailure>>()
@@ -165,7 +165,7 @@ private final class SharedHost: Sendable {
         let (log, store) = try NodeLog.open(disk: disk, configuration: configuration, randomness: &random)
         defer { log.close() }
         #expect(store.mayVote && store.report.cleanStop)
-        #expect(host.holds(store))
+        #expect(model.holds(store))
     }
 
     @Test func failedSyncStopsWriterWithoutCompletions() async throws {

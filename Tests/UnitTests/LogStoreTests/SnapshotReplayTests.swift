@@ -14,7 +14,7 @@ import Testing
         at index: UInt64, bytes: [UInt8] = Array(0..<100), chunk: Int = 30, live: [ClosedRange<UInt64>] = [],
         replacesLog: Bool = false
     ) -> [LogRecord] {
-        LogHost.snapshotRecords(
+        LogModel.snapshotRecords(
             7, at: index, term: 1, bytes: bytes, chunk: chunk,
             live: live.map { LogIndex($0.lowerBound)...LogIndex($0.upperBound) }, replacesLog: replacesLog)
     }
@@ -41,7 +41,7 @@ import Testing
     /// Appends entries after the snapshot at index 9, damages that snapshot, and returns the recovered group.
     private func recoverAfterSnapshotDamage(_ log: inout LogFixture) throws -> RecoveredGroup {
         try log.append(entries(10...14, term: 2))
-        try log.attest()
+        try log.writeSyncMarker()
         let intact = try recovered(log)
         #expect(intact.snapshot != nil && intact.mayLead && indexes(intact.entries) == Array(10...14))
         try damageChunk(log)
@@ -123,7 +123,7 @@ import Testing
     @Test func entriesAfterDamagedFirstSnapshotIndicateDataLoss() throws {
         var log = try LogFixture()
         try log.append(snapshot(at: 3) + entries(4...6))
-        try log.attest()
+        try log.writeSyncMarker()
         try damageChunk(log)
         let group = try recovered(log)
         #expect(group.entries.isEmpty && !group.mayVote && !group.mayLead && group.lostThrough == LogIndex(6))
@@ -222,7 +222,7 @@ import Testing
         try log.append(snapshot(at: 3, bytes: [9, 9], live: [2...2]))
         let mark = log.disk.contents(firstSegment)
         try log.append(snapshot(at: 6, live: [2...2, 4...4]))
-        try log.attest()
+        try log.writeSyncMarker()
         let image = log.disk.contents(firstSegment)
         let changed = image.indices.filter { image[$0] != mark[$0] }
         let range = try #require(changed.first)...(try #require(changed.last))
@@ -250,7 +250,7 @@ import Testing
         try log.append(entries(1...6))
         try log.append(snapshot(at: 9))
         try log.append(entries(10...12))
-        try log.attest()
+        try log.writeSyncMarker()
         try damageChunk(log)
         let group = try recovered(log)
         #expect(group.snapshot == nil && indexes(group.entries) == Array(1...6))

@@ -9,70 +9,70 @@ import Testing
     private let page = (96 << 10)..<(100 << 10)
 
     /// A log whose first segment is sealed and has no live entry.
-    private func drained() throws -> HostedLog<RefusingDisk> {
-        var hosted = try HostedLog(disk: RefusingDisk(MemoryDisk()), configuration: configuration)
-        try hosted.write { $0.create() + $0.vote(1, for: 2) }
+    private func drained() throws -> ModeledLog<RefusingDisk> {
+        var fixture = try ModeledLog(disk: RefusingDisk(MemoryDisk()), configuration: configuration)
+        try fixture.write { $0.create() + $0.vote(1, for: 2) }
         var last: UInt64 = 0
-        while hosted.log.activeSegment == 1 {
-            try hosted.log.prepareSegments()
-            try hosted.write { $0.append(1, size: 900) }
+        while fixture.log.activeSegment == 1 {
+            try fixture.log.prepareSegments()
+            try fixture.write { $0.append(1, size: 900) }
             last += 1
         }
-        try hosted.write { $0.snapshot(1, at: last, bytes: [1], chunk: 1) { _ in false } }
-        hosted.log.isShortOfSpace = true
-        return hosted
+        try fixture.write { $0.snapshot(1, at: last, bytes: [1], chunk: 1) { _ in false } }
+        fixture.log.isShortOfSpace = true
+        return fixture
     }
 
-    private func keepsFirstFile(_ hosted: inout HostedLog<RefusingDisk>) throws -> Bool {
-        #expect(try hosted.reclaim() == [1])
-        return try hosted.disk.list().contains(firstSegment)
+    private func keepsFirstFile(_ fixture: inout ModeledLog<RefusingDisk>) throws -> Bool {
+        #expect(try fixture.reclaim() == [1])
+        return try fixture.disk.list().contains(firstSegment)
     }
 
     /// The unreadable page has not been noticed yet when its segment is retired.
     @Test func fileWithUnreadablePageIsNotRecycled() throws {
-        var hosted = try drained()
-        hosted.disk.refuse(firstSegment, page)
-        #expect(try !keepsFirstFile(&hosted))
+        var fixture = try drained()
+        fixture.disk.refuse(firstSegment, page)
+        #expect(try !keepsFirstFile(&fixture))
         var starts = 0
         while starts < 2 {
-            try hosted.log.prepareSegments()
-            try hosted.write { $0.append(1, size: 900) }
-            let last = try #require(hosted.host.locations.values.max { $0.index < $1.index })
+            try fixture.log.prepareSegments()
+            try fixture.write { $0.append(1, size: 900) }
+            let last = try #require(fixture.model.locations.values.max { $0.index < $1.index })
             guard (page.lowerBound - 3_072..<page.lowerBound - 1_536).contains(Int(last.offset + last.length)) else {
                 continue
             }
             starts += 1
-            #expect(try HostedLog(disk: hosted.disk.clone(), configuration: configuration).store.mayVote)
+            #expect(try ModeledLog(disk: fixture.disk.clone(), configuration: configuration).store.mayVote)
         }
     }
 
     @Test(arguments: [false, true])
     func fileWithDamageFoundByScrubIsNotRecycled(isDamaged: Bool) throws {
-        var hosted = try drained()
-        var bytes = hosted.disk.memory.contents(firstSegment)
+        var fixture = try drained()
+        var bytes = fixture.disk.memory.contents(firstSegment)
         if isDamaged { for index in page { bytes[index] ^= 1 } }
-        hosted.disk.memory.replace(firstSegment, with: bytes)
-        while let job = hosted.log.nextScrub() { _ = hosted.log.scrubbed(job.run(on: hosted.disk)) }
-        #expect(try keepsFirstFile(&hosted) == !isDamaged)
+        fixture.disk.memory.replace(firstSegment, with: bytes)
+        while let job = fixture.log.nextScrub() { _ = fixture.log.scrubbed(job.run(on: fixture.disk)) }
+        #expect(try keepsFirstFile(&fixture) == !isDamaged)
     }
 
     @Test(arguments: [false, true])
     func diskAlarmDeletesSpareOnlyIfSegmentIsPrepared(isReady: Bool) throws {
-        var hosted = try drained()
-        if isReady { try hosted.log.prepareSegments() }
-        #expect(try keepsFirstFile(&hosted))
-        hosted.log.hasDiskAlarm = true
-        try hosted.reclaim()
-        #expect(try hosted.disk.list().contains(firstSegment) == !isReady)
-        #expect(try HostedLog(disk: hosted.disk.clone(), configuration: configuration).store.mayVote)
+        var fixture = try drained()
+        if isReady { try fixture.log.prepareSegments() }
+        #expect(try keepsFirstFile(&fixture))
+        fixture.log.hasDiskAlarm = true
+        try fixture.reclaim()
+        #expect(try fixture.disk.list().contains(firstSegment) == !isReady)
+        #expect(try ModeledLog(disk: fixture.disk.clone(), configuration: configuration).store.mayVote)
     }
 
     @Test func transientReadErrorDoesNotPreventRecycling() throws {
         var untouched = try drained()
         let before = untouched.disk.reads
         #expect(try keepsFirstFile(&untouched))
-        var hosted = try drained()
-        hosted.disk.refuse(after: untouched.disk.reads - before - 1, failures: 2)
-        #expect(try keepsFirstFile(&hosted))
+        var fixture = try drained()
+        fixture.disk.refuse(after: untouched.disk.reads - before - 1, failures: 2)
+        #expect(try keepsFirstFile(&fixture))
     }
 }

@@ -94,7 +94,7 @@ final class Workload {
             return .configure(limits)
         case 1: return .discard(clientID: Bytes(client), stamp: pick([nil, 1, serial + 1]))
         case 2:
-            guard store.machine.rules.isSecond else { return .clearRetained(filter: Bytes("t/+")) }
+            guard store.machine.rules.isVersion2 else { return .clearRetained(filter: Bytes("t/+")) }
             return .clearRetainedPart(filter: Bytes("t/+"), below: pick([nil, serial + 1]))
         case 3: return .acknowledge(connection: 0, number: store.machine.queues.sessions[0]?.queue.first ?? 0)
         case 4...7: return .restore(backupRecord(client))

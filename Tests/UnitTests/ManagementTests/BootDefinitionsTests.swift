@@ -14,7 +14,7 @@ import Topology
         for (name, text) in [("2.json", access), ("1.json", user), ("notes", "no JSON")] {
             try Data(text.utf8).write(to: directory.appending(path: name))
         }
-        #expect(try BootDefinitions(directory.path()).founder?.user.name == "u")
+        #expect(try BootDefinitions(directory.path()).initialUser?.user.name == "u")
         let file = directory.appending(path: "notes").path()
         let error = #expect(throws: ConfigurationError.self) { _ = try BootDefinitions(file) }
         #expect(

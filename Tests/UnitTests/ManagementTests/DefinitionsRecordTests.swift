@@ -33,8 +33,8 @@ import Topology
         func record(of node: UInt16) -> DefinitionsRecord { DefinitionsRecord(of: NodeID(node), in: topology) }
 
         /// Starts a node with a definitions file, which the node either imports or skips.
-        mutating func start(_ node: UInt16, _ file: File, isPartlyThere: Bool = true) -> DefinitionsRecord.Verdict {
-            let verdict = record(of: node).verdict(on: file, isPartlyThere: isPartlyThere)
+        mutating func start(_ node: UInt16, _ file: File, isPartlyImported: Bool = true) -> DefinitionsRecord.Verdict {
+            let verdict = record(of: node).verdict(on: file, isPartlyImported: isPartlyImported)
             if verdict == .new { apply(record(of: node).changes(beginning: file)) }
             apply(record(of: node).changes(noting: file, isNewest: verdict != .known))
             return verdict
@@ -47,7 +47,7 @@ import Topology
 
     @Test func unchangedFileIsNotLoadedAgain() {
         var cluster = Cluster()
-        #expect(cluster.start(1, first, isPartlyThere: false) == .new)
+        #expect(cluster.start(1, first, isPartlyImported: false) == .new)
         for node: UInt16 in [2, 3, 1] { #expect(cluster.start(node, first) == .known) }
         let before = cluster.topology.stateHash()
         #expect(cluster.start(1, first) == .known)
@@ -57,7 +57,7 @@ import Topology
 
     @Test func aChangedFileIsLoadedByOneNode() {
         var cluster = Cluster()
-        for node: UInt16 in 1...3 { _ = cluster.start(node, first, isPartlyThere: false) }
+        for node: UInt16 in 1...3 { _ = cluster.start(node, first, isPartlyImported: false) }
         #expect(cluster.start(1, second) == .new)
         // A node that starts with the old file does not revert the change.
         #expect(cluster.start(2, first) == .known)
@@ -70,8 +70,8 @@ import Topology
 
     @Test func temporarilyUsingAnotherFileDoesNotReloadTheOriginal() {
         var cluster = Cluster()
-        for node: UInt16 in 1...3 { _ = cluster.start(node, first, isPartlyThere: false) }
-        #expect(cluster.start(1, other, isPartlyThere: false) == .new)
+        for node: UInt16 in 1...3 { _ = cluster.start(node, first, isPartlyImported: false) }
+        #expect(cluster.start(1, other, isPartlyImported: false) == .new)
         #expect(cluster.start(1, first) == .known)
         #expect(cluster.start(2, first) == .known)
     }
@@ -82,7 +82,7 @@ import Topology
         #expect(upgraded.start(2, first) == .known)
         #expect(upgraded.start(3, second) == .new)
         var unrelated = Cluster()
-        #expect(unrelated.start(1, first, isPartlyThere: false) == .new)
+        #expect(unrelated.start(1, first, isPartlyImported: false) == .new)
         // An older release recorded only a checksum, and only if configured to.
         var withLegacyChecksum = Cluster(.setParameter(name: "internal_definitions_checksum", .string("1")))
         #expect(withLegacyChecksum.start(1, first) == .known)
@@ -92,7 +92,7 @@ import Topology
     @Test func interruptedLoadIsRepeated() {
         var cluster = Cluster()
         cluster.apply(cluster.record(of: 1).changes(beginning: first))
-        #expect(cluster.record(of: 1).verdict(on: first, isPartlyThere: true) == .new)
+        #expect(cluster.record(of: 1).verdict(on: first, isPartlyImported: true) == .new)
         #expect(cluster.start(1, first) == .new)
         #expect(cluster.start(1, first) == .known)
     }
@@ -100,7 +100,7 @@ import Topology
     @Test func theOldestFilesAreForgotten() {
         var cluster = Cluster()
         for number in 0..<40 {
-            #expect(cluster.start(1, File(path: "\(number)", checksum: "\(number)"), isPartlyThere: false) == .new)
+            #expect(cluster.start(1, File(path: "\(number)", checksum: "\(number)"), isPartlyImported: false) == .new)
         }
         #expect(cluster.start(1, File(path: "30", checksum: "30")) == .known)
         #expect(cluster.start(1, File(path: "3", checksum: "3")) == .new)
@@ -110,7 +110,7 @@ import Topology
         let cluster = Cluster(
             .putVirtualHost(VirtualHostRecord(name: "v")), .putUser(UserRecord(name: "ann", passwordHash: nil)))
         func isThere(_ document: String) throws -> Bool {
-            try ImportedDefinitions(Data(document.utf8)).isPartlyThere(in: cluster.topology)
+            try ImportedDefinitions(Data(document.utf8)).isPartlyImported(in: cluster.topology)
         }
         #expect(try isThere(#"{"users":[{"name":"ann","password_hash":"","tags":[]}]}"#))
         #expect(try !isThere(#"{"users":[{"name":"bob","password_hash":"","tags":[]}],"vhosts":[{"name":"v"}]}"#))

@@ -135,9 +135,9 @@ import Topology
     }
 
     @Test func firstUserWithPermissionsBecomesTheInitialUser() throws {
-        let founder = try #require(try read(DefinitionsTests.everything).founder)
-        #expect(founder.vhost == "v" && founder.user.name == "u" && founder.write == "^a")
-        #expect(try read(#"{"users":[{"name":"u","password_hash":"","tags":[]}]}"#).founder == nil)
+        let initialUser = try #require(try read(DefinitionsTests.everything).initialUser)
+        #expect(initialUser.vhost == "v" && initialUser.user.name == "u" && initialUser.write == "^a")
+        #expect(try read(#"{"users":[{"name":"u","password_hash":"","tags":[]}]}"#).initialUser == nil)
     }
 
     @Test(arguments: [

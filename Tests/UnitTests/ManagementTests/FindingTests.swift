@@ -3,7 +3,7 @@ import Management
 import Testing
 
 @Suite struct FindingTests {
-    private var input = QueueFacts(now: 10_000)
+    private var input = QueueDiagnosisInput(now: 10_000)
 
     private var lines: [String] { input.findings.map { $0.sentence + ($0.since.map { " since \($0)" } ?? "") } }
 
@@ -13,7 +13,7 @@ import Testing
         input.history = (ends.map { Point(start: $0 - 5, end: $0, Readings(readings)) }, 10_000)
     }
 
-    private mutating func setConsumers(_ consumers: QueueFacts.Consumer...) {
+    private mutating func setConsumers(_ consumers: QueueDiagnosisInput.Consumer...) {
         (input.consumers, input.consumerCount) = (consumers, consumers.count)
         input.unacknowledged = consumers.reduce(0) { $0 + $1.held }
     }
@@ -49,7 +49,7 @@ import Testing
 
     @Test mutating func lengthLimitIsReportedWithItsPolicy() {
         (input.ready, input.maxLength) = (10, .init(10, policy: "cap"))
-        recordHistory([.beyondLimit: 75, .ready: 10])
+        recordHistory([.beyondLengthLimit: 75, .ready: 10])
         #expect(
             lines == [
                 "Policy 'cap' has been dropping 15 messages/s at max-length 10 since 9940",

@@ -8,7 +8,7 @@ import Testing
 /// Status messages about nodes that are running but not ready.
 @Suite struct ReadinessTests {
     @Test(arguments: [
-        (ServiceObstacle.metadataBehind, "the node has not caught up with the cluster's metadata"),
+        (ServiceBlockingReason.metadataBehind, "the node has not caught up with the cluster's metadata"),
         (.noMetadataLeader, "the node cannot reach a leader for the cluster's metadata"),
         (.notTakenIn, "the cluster has not admitted the node's data directory yet"),
         (.cutOff, "the node cannot reach a majority of the cluster"),
@@ -22,7 +22,7 @@ import Testing
                 + "other replica: restore the old directory, or delete them"
         ),
     ])
-    func describesWhyANodeIsNotReady(reason: ServiceObstacle, sentence: String) {
+    func describesWhyANodeIsNotReady(reason: ServiceBlockingReason, sentence: String) {
         #expect("\(NotReadyReason(reason))" == sentence)
     }
 
@@ -77,7 +77,7 @@ import Testing
             {"name":"a","os_pid":"1","uptime":5,"processors":2,"sockets_used":0,"being_drained":false,
              "product_version":"0.1.0","cluster_links":[]}
             """#
-        let own = try JSONDecoder().decode(NodeOwnFigures.self, from: Data(text.utf8))
+        let own = try JSONDecoder().decode(NodeOwnStatistics.self, from: Data(text.utf8))
         #expect(own.header.id == nil && own.process.uptime == 5)
         #expect(own.process.not_ready == nil && own.process.rejoining == nil && own.process.set_aside == nil)
     }

@@ -46,7 +46,7 @@ import Topology
         let text = try page("reference/queues") + page("streams").components(separatedBy: "## Consuming")[0]
         let listed = rows(of: text).compactMap(\.first).filter { $0.hasPrefix("`x-") }.flatMap(codeSpans)
         let policyKeys = WorkQueueKey.allCases.map(\.rawValue) + DeduplicationKey.allCases.map(\.rawValue)
-        let known = Self.argumentsWithoutRule.union(ArgumentRule.all.keys).union(ArgumentRule.ofStreams.keys)
+        let known = Self.argumentsWithoutRule.union(ArgumentRule.all.keys).union(ArgumentRule.streamOnly.keys)
         compare(Set(listed), with: known.union(policyKeys.map { "x-\($0)" }))
     }
 
@@ -79,12 +79,12 @@ import Topology
             secrets: [])
         configuration.log = LogConfiguration(segmentSize: 64 << 10, firstSegmentSize: 64 << 10)
         let logger = Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() })
-        let store = try OpenedStore(configuration: configuration, logger: logger)
+        let store = try OpenedDirectory(configuration: configuration, logger: logger)
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let loop = group.next()
         let (view, closeStore) = try await loop.submit {
             let node = ReplicationNode(store: store, services: [QueueService.self], eventLoop: loop, logger: logger)
-            return (Self.view(of: node, logger: logger), node.storeCloser)
+            return (Self.view(of: node, logger: logger), node.logCloser)
         }.get()
         let server = ManagementServer(
             view: view, listeners: [], certificates: [],

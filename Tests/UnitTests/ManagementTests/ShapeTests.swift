@@ -215,7 +215,7 @@ import Topology
         report.segments = 3
         report.sealedSegments = 2
         report.bytesRead = 4_096
-        let opening = StoreOpening(
+        let opening = DirectoryOpening(
             startedAt: WallTime(milliseconds: 1_000), duration: .milliseconds(12), incarnation: Incarnation(4),
             report: report)
         try expect(
@@ -317,7 +317,7 @@ import Topology
             #"{"being_drained":false,"cluster_links":[],"id":3,"name":"c","not_ready":"why","os_pid":"1","#
             + #""processors":2,"product_version":"0","rejoining":{"queues":22,"whole":19},"#
             + #""set_aside":["d/set-aside-1"],"sockets_used":0,"uptime":5}"#
-        let figures = try JSONDecoder().decode(NodeOwnFigures.self, from: Data(own.utf8))
+        let figures = try JSONDecoder().decode(NodeOwnStatistics.self, from: Data(own.utf8))
         #expect(try json(figures) == own)
         var node = NodeStatus()
         node.show(figures)

@@ -2,7 +2,7 @@ import Management
 import Testing
 
 @Suite struct StreamFindingTests {
-    private var input = QueueFacts(now: 10_000)
+    private var input = QueueDiagnosisInput(now: 10_000)
 
     private var sentences: [String] { input.findings.map(\.sentence) }
 

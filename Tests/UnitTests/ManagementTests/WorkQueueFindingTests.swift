@@ -2,7 +2,7 @@ import Management
 import Testing
 
 @Suite struct WorkQueueFindingTests {
-    private var input = QueueFacts(now: 10_000)
+    private var input = QueueDiagnosisInput(now: 10_000)
 
     private var sentences: [String] { input.findings.map(\.sentence) }
     private var causes: [Finding.Cause] { input.findings.map(\.cause) }
@@ -13,13 +13,13 @@ import Testing
         input.consumers = [.init(held: 0, prefetch: 1, quietSince: nil)]
     }
 
-    private mutating func block(_ group: MessageGroupFacts) {
+    private mutating func block(_ group: MessageGroupInfo) {
         (input.work.groupBy, input.work.groups) = ("header:tenant", [group])
         (input.work.numbers.groups, input.work.numbers.blockedMessages) = (1, group.waiting)
     }
 
     @Test mutating func intendedRemovalsAreNotThePrimaryFinding() {
-        input = QueueFacts(now: 10_000)
+        input = QueueDiagnosisInput(now: 10_000)
         input.work.jobs.header = "job"
         input.work.jobs.removals = [.duplicates: 2, .moved: 1]
         #expect(causes == [.nothing, .deduplication, .removed])
@@ -92,8 +92,8 @@ import Testing
     }
 
     @Test func aKeyIsShortenedAndPrintable() {
-        #expect(MessageGroupFacts.text(ofKey: Array("é\n\u{202E}".utf8) + [0xFF]) == "é\u{FFFD}\u{FFFD}\u{FFFD}")
+        #expect(MessageGroupInfo.text(ofKey: Array("é\n\u{202E}".utf8) + [0xFF]) == "é\u{FFFD}\u{FFFD}\u{FFFD}")
         #expect(
-            MessageGroupFacts.text(ofKey: Array(repeating: 97, count: 61)) == String(repeating: "a", count: 60) + "…")
+            MessageGroupInfo.text(ofKey: Array(repeating: 97, count: 61)) == String(repeating: "a", count: 60) + "…")
     }
 }

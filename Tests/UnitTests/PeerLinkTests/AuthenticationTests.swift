@@ -6,7 +6,7 @@ import Testing
 
 /// After the handshake's proofs, a frame is trusted only if it is signed with the shared secret.
 @Suite(.serialized, .timeLimit(.minutes(2))) struct AuthenticationTests {
-    private typealias Pair = (dialler: Side, acceptor: Side)
+    private typealias Pair = (dialler: HandshakeSide, acceptor: HandshakeSide)
 
     /// Creates the two sides of a connection. The acceptor speaks protocols up to `newest`.
     private func sides(
@@ -15,14 +15,14 @@ import Testing
         var accepting = try parameters(2, nonce: nonce, kind: kind)
         accepting.protocols = 1...newest
         return (
-            Side(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 0xa, kind: kind))),
-            Side(PeerHandshake(accepting: accepting))
+            HandshakeSide(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 0xa, kind: kind))),
+            HandshakeSide(PeerHandshake(accepting: accepting))
         )
     }
 
     private func established(_ pair: Pair) throws -> Pair {
         var (dialler, acceptor) = pair
-        try converse(&dialler, &acceptor)
+        try runHandshake(&dialler, &acceptor)
         return (dialler, acceptor)
     }
 
@@ -112,10 +112,10 @@ import Testing
         var accepting = try parameters(2, nonce: 0xb)
         dialling.protocols = 1...2
         accepting.protocols = 1...2
-        var dialler = Side(PeerHandshake(dialling: NodeID(2), dialling), bootstrap: "x")
+        var dialler = HandshakeSide(PeerHandshake(dialling: NodeID(2), dialling), bootstrap: "x")
         dialler.handshake.certificates = .init(own: Bytes("one"), peer: Bytes("two"))
-        dialler = try established((dialler, Side(PeerHandshake(accepting: accepting)))).dialler
-        let sent = try frames(Bytes(dialler.sent.flatMap { $0.toArray() })).map { digits($0.payload) }
+        dialler = try established((dialler, HandshakeSide(PeerHandshake(accepting: accepting)))).dialler
+        let sent = try frames(Bytes(dialler.sent.flatMap { $0.toArray() })).map { hexString($0.payload) }
         #expect(Array(sent.dropFirst()) == ["498a6de40f51451b11cf852486bdce5249993a83de144a8e3b27fb4d03aeb511", "78"])
         var authenticator = dialler.handshake.authenticator
         let heartbeat = try sign("beat", with: &authenticator)
@@ -125,8 +125,8 @@ import Testing
     @Test(arguments: [2, 3] as [UInt16])
     func unsignedHeartbeatIsAcceptedOnlyFromOlderPeer(newest: UInt16) async throws {
         try await withGroup { group in
-            let node = try await lonely(group)
-            var parameters = try fake(incarnation: 1)
+            let node = try await startLoneNode(group)
+            var parameters = try fakeParameters(incarnation: 1)
             parameters.kind = .heartbeat
             parameters.protocols = 1...newest
             let store = parameters.identity.store

@@ -29,7 +29,7 @@ import Testing
         try await withGroup { group in
             let nowhere = PeerEndpoint(node: NodeID(1), address: PeerAddress(host: "127.0.0.1", port: 1))
             let node = try await Node.start(2, peers: [nowhere], host: "this-is-no-name.invalid", on: group)
-            _ = try await FakePeer.connect(try fake(incarnation: 1), port: node.port, on: group.next())
+            _ = try await FakePeer.connect(try fakeParameters(incarnation: 1), port: node.port, on: group.next())
             _ = await node.recorder.wait { if case .up = $0 { true } else { false } }
             try await node.stop()
         }
@@ -53,14 +53,14 @@ import Testing
     @Test("whom the owner refuses has no heartbeats either, until it changes its mind")
     func refusedPeerCannotOpenHeartbeatConnection() async throws {
         try await withGroup { group in
-            let node = try await lonely(group)
-            var beating = try fake(incarnation: 1)
+            let node = try await startLoneNode(group)
+            var beating = try fakeParameters(incarnation: 1)
             beating.kind = .heartbeat
             let open = try await FakePeer.connect(beating, port: node.port, on: group.next())
             node.recorder.refusedStores.withLock { $0 = [beating.identity.store] }
             let refusal = PeerRefusal(.notAdmitted, "another store")
             await #expect(throws: refusal) {
-                _ = try await FakePeer.connect(try fake(incarnation: 1), port: node.port, on: group.next())
+                _ = try await FakePeer.connect(try fakeParameters(incarnation: 1), port: node.port, on: group.next())
             }
             try await open.closeFuture.get()
             beating.attempt = 2

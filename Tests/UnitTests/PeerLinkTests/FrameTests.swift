@@ -24,7 +24,7 @@ func encode(_ frames: [PeerFrame]) -> [UInt8] {
 }
 
 /// Returns the bytes in hexadecimal, for comparison with the output of older releases.
-func digits(_ bytes: Bytes) -> String {
+func hexString(_ bytes: Bytes) -> String {
     bytes.toArray().map { String($0 >> 4, radix: 16) + String($0 & 15, radix: 16) }.joined()
 }
 
@@ -134,13 +134,13 @@ func digits(_ bytes: Bytes) -> String {
         var older = heartbeat
         older.failureTimeout = nil
         let withClock = FrameTests.olderHeartbeat + "0000000002000000" + "0000000000020000"
-        #expect(digits(encoded(older)) == withClock)
+        #expect(hexString(encoded(older)) == withClock)
         #expect(try decode(encoded(older).toArray()) == older)
         older.wall = nil
-        #expect(digits(encoded(older)) == FrameTests.olderHeartbeat + "0000000002000000")
+        #expect(hexString(encoded(older)) == FrameTests.olderHeartbeat + "0000000002000000")
         older.frame = nil
-        #expect(digits(encoded(older)) == FrameTests.olderHeartbeat)
-        #expect(digits(Bytes(bytes)) == withClock + "0700000000000000")
+        #expect(hexString(encoded(older)) == FrameTests.olderHeartbeat)
+        #expect(hexString(Bytes(bytes)) == withClock + "0700000000000000")
         #expect(try decode(encoded(older).toArray()) == older)
         older.frame = 0
         #expect(try decode(encoded(older).toArray()).frame == 0)

@@ -3,7 +3,7 @@ import Primitives
 import Testing
 
 /// One side of a handshake, with its reader: bytes in, bytes out.
-struct Side {
+struct HandshakeSide {
     var handshake: PeerHandshake
     var bootstrap: Bytes
     private(set) var established: (peer: AuthenticatedPeer, bootstrap: Bytes)?
@@ -62,7 +62,7 @@ func parameters(
 }
 
 /// Exchanges bytes between the two sides until neither has more to send.
-func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
+func runHandshake(_ dialler: inout HandshakeSide, _ acceptor: inout HandshakeSide) throws {
     _ = acceptor.start()
     var toAcceptor = dialler.start()
     for _ in 0..<10 where !toAcceptor.isEmpty {
@@ -74,13 +74,13 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
 @Suite struct HandshakeTests {
     private func pair(
         _ change: (inout PeerHandshake.Parameters, inout PeerHandshake.Parameters) throws -> Void = { _, _ in }
-    ) throws -> (dialler: Side, acceptor: Side) {
+    ) throws -> (dialler: HandshakeSide, acceptor: HandshakeSide) {
         var first = try parameters(1, nonce: 0xa)
         var second = try parameters(2, nonce: 0xb)
         try change(&first, &second)
-        var dialler = Side(PeerHandshake(dialling: NodeID(2), first), bootstrap: "from 1")
-        var acceptor = Side(PeerHandshake(accepting: second), bootstrap: "from 2")
-        try converse(&dialler, &acceptor)
+        var dialler = HandshakeSide(PeerHandshake(dialling: NodeID(2), first), bootstrap: "from 1")
+        var acceptor = HandshakeSide(PeerHandshake(accepting: second), bootstrap: "from 2")
+        try runHandshake(&dialler, &acceptor)
         return (dialler, acceptor)
     }
 
@@ -91,7 +91,7 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
             second.features = 0b0011
             first.attempt = 12
             first.cluster = ClusterID(high: 5, low: 6)
-            first.found = StoreMark(incarnation: Incarnation(3), frame: 1 << 40)
+            first.found = StartupLogPosition(incarnation: Incarnation(3), frame: 1 << 40)
         }
         #expect(dialler.established?.peer.identity.node == NodeID(2))
         #expect(dialler.established?.bootstrap == Bytes("from 2"))
@@ -102,7 +102,7 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
         #expect(acceptor.established?.peer.cluster == ClusterID(high: 5, low: 6))
         #expect(acceptor.established?.peer.version == PeerHandshake.protocols.upperBound)
         #expect(acceptor.established?.peer.listen == PeerAddress(host: "127.0.0.1", port: 25_672))
-        #expect(acceptor.established?.peer.found == StoreMark(incarnation: Incarnation(3), frame: 1 << 40))
+        #expect(acceptor.established?.peer.found == StartupLogPosition(incarnation: Incarnation(3), frame: 1 << 40))
         #expect(dialler.established?.peer.found == nil)
     }
 
@@ -117,11 +117,11 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
         var own = try parameters(1, nonce: 0xa)
         own.protocols = 1...2
         for (frame, tail) in [(nil, ""), (5, "030000000500000000000000")] as [(UInt64?, String)] {
-            own.found = frame.map { StoreMark(incarnation: Incarnation(3), frame: $0) }
+            own.found = frame.map { StartupLogPosition(incarnation: Incarnation(3), frame: $0) }
             var handshake = PeerHandshake(dialling: NodeID(2), own)
             let bytes = handshake.start().output
             let hello = try #require(try read(bytes.toArray(), step: bytes.count, with: &reader).first)
-            #expect(digits(hello.payload) == older + tail)
+            #expect(hexString(hello.payload) == older + tail)
         }
     }
 
@@ -136,9 +136,9 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
     @Test("an acceptor that does not know the secret is refused by the dialler")
     func acceptorWithoutSecretIsRefused() throws {
         // The impostor accepts any dialler but cannot produce a valid proof.
-        var dialler = Side(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
+        var dialler = HandshakeSide(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
         let impostor = try parameters(2, nonce: 2, secrets: ["guess"])
-        var helper = Side(PeerHandshake(accepting: impostor))
+        var helper = HandshakeSide(PeerHandshake(accepting: impostor))
         _ = helper.start()
         let hello = try helper.receive(dialler.start())
         _ = try dialler.receive(hello)
@@ -162,7 +162,7 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
     @Test("what was recorded does not open a second connection")
     func replayedHandshakeIsRefused() throws {
         let (recorded, _) = try pair()
-        var fresh = Side(PeerHandshake(accepting: try parameters(2, nonce: 0xc)))
+        var fresh = HandshakeSide(PeerHandshake(accepting: try parameters(2, nonce: 0xc)))
         _ = fresh.start()
         for bytes in recorded.sent where fresh.refused == nil { _ = try fresh.receive(bytes) }
         #expect(fresh.refused?.code == .secret)
@@ -172,22 +172,22 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
     @Test("a proof sent back to its author proves nothing")
     func reflectedProofIsRefused() throws {
         // The attacker answers the dialler with the dialler's own frames.
-        var victim = Side(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
+        var victim = HandshakeSide(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
         let hello = victim.start()
         _ = try victim.receive(hello)
         #expect(victim.refused?.code == .misdirected)
 
         // An attacker that borrows another node's name and the victim's nonce is not believed either.
-        var second = Side(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
-        var mirror = Side(PeerHandshake(accepting: try parameters(2, nonce: 9, secrets: ["unknown"])))
+        var second = HandshakeSide(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
+        var mirror = HandshakeSide(PeerHandshake(accepting: try parameters(2, nonce: 9, secrets: ["unknown"])))
         _ = mirror.start()
         let proof = try second.receive(try mirror.receive(second.start()))
         _ = try second.receive(proof)
         #expect(second.refused?.code == .secret)
 
         // A nonce that is our own is refused before anything is proved.
-        var third = Side(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
-        var echo = Side(PeerHandshake(accepting: try parameters(2, nonce: 1)))
+        var third = HandshakeSide(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
+        var echo = HandshakeSide(PeerHandshake(accepting: try parameters(2, nonce: 1)))
         _ = echo.start()
         _ = try echo.receive(third.start())
         #expect(echo.refused?.code == .secret)
@@ -226,7 +226,7 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
 
     @Test("the caller may refuse an authenticated peer")
     func callerCanRefuseAuthenticatedPeer() throws {
-        var dialler = Side(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
+        var dialler = HandshakeSide(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
         var acceptor = PeerHandshake(accepting: try parameters(2, nonce: 2))
         _ = acceptor.start()
         var reader = PeerFrameReader(limit: 4_096)
@@ -247,7 +247,7 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
     /// Refuses an authenticated dialler. Returns the refusal that the dialler reports, and the refusal's payload
     /// without its 40-byte signature.
     private func refusal(_ reason: PeerRefusal) throws -> (heard: PeerRefusal?, payload: Bytes) {
-        var dialler = Side(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
+        var dialler = HandshakeSide(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
         var acceptor = PeerHandshake(accepting: try parameters(2, nonce: 2))
         _ = acceptor.start()
         var reader = PeerFrameReader(limit: 4_096)
@@ -264,11 +264,11 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
 
     @Test("a refusal tells the later start that is known, behind what older versions read")
     func refusalAppendsKnownIncarnationToOlderFormat() throws {
-        let older = "0703" + digits(Bytes("old"))
+        let older = "0703" + hexString(Bytes("old"))
         let plain = try refusal(PeerRefusal(.stale, "old"))
-        #expect(plain.heard == PeerRefusal(.stale, "old") && digits(plain.payload) == older)
+        #expect(plain.heard == PeerRefusal(.stale, "old") && hexString(plain.payload) == older)
         let told = try refusal(PeerRefusal(.stale, "old", known: Incarnation(258)))
-        #expect(told.heard?.known == Incarnation(258) && digits(told.payload) == older + "02010000")
+        #expect(told.heard?.known == Incarnation(258) && hexString(told.payload) == older + "02010000")
         let copy = try refusal(PeerRefusal(.wentBack, "a copy"))
         #expect(copy.heard?.code == .wentBack && copy.heard?.isFinal == true)
     }
@@ -291,8 +291,8 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
     @Test("frames out of turn, in chunks or cut are refused, whatever they hold")
     func unexpectedChunkedOrTruncatedFramesAreRefused() throws {
         var whole = try parameters(1, nonce: 1)
-        whole.found = StoreMark(incarnation: Incarnation(3), frame: 7)
-        var recorded = Side(PeerHandshake(dialling: NodeID(2), whole))
+        whole.found = StartupLogPosition(incarnation: Incarnation(3), frame: 7)
+        var recorded = HandshakeSide(PeerHandshake(dialling: NodeID(2), whole))
         var reader = PeerFrameReader(limit: 4_096)
         let bytes = recorded.start()
         let hello = try #require(try read(bytes.toArray(), step: bytes.count, with: &reader).first)

@@ -38,8 +38,8 @@ import Testing
 
     @Test func lateHeartbeatsAreNotMistakenForRollback() async throws {
         try await withGroup { group in
-            let node = try await lonely(group)
-            var parameters = try fake(incarnation: 1)
+            let node = try await startLoneNode(group)
+            var parameters = try fakeParameters(incarnation: 1)
             parameters.kind = .heartbeat
             let process = parameters.identity
             var late = try await FakePeer.open(parameters, port: node.port, on: group.next(), withholdsWelcome: true)
@@ -60,10 +60,11 @@ import Testing
 
     @Test func aLateDataConnectionDoesNotReplaceTheLink() async throws {
         try await withGroup { group in
-            let node = try await lonely(group)
+            let node = try await startLoneNode(group)
             let late = try await FakePeer.open(
-                try fake(incarnation: 1), port: node.port, on: group.next(), withholdsWelcome: true)
-            let newer = try await FakePeer.open(try fake(incarnation: 1, attempt: 2), port: node.port, on: group.next())
+                try fakeParameters(incarnation: 1), port: node.port, on: group.next(), withholdsWelcome: true)
+            let newer = try await FakePeer.open(
+                try fakeParameters(incarnation: 1, attempt: 2), port: node.port, on: group.next())
             _ = await node.recorder.wait { if case .up = $0 { true } else { false } }
             await late.send(late.opening.welcome)
             while late.channel.isActive && newer.channel.isActive { await Task.yield() }

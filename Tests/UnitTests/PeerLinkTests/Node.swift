@@ -97,13 +97,13 @@ func pair(
 }
 
 /// Starts node 2 for a fake peer to connect to. The node's own dials to that peer always fail.
-func lonely(_ group: MultiThreadedEventLoopGroup) async throws -> Node {
+func startLoneNode(_ group: MultiThreadedEventLoopGroup) async throws -> Node {
     let nowhere = PeerEndpoint(node: NodeID(1), address: PeerAddress(host: "127.0.0.1", port: 1))
     return try await Node.start(2, peers: [nowhere], on: group)
 }
 
 /// Returns the handshake parameters of a fake node 1.
-func fake(incarnation: UInt32, attempt: UInt64 = 1) throws -> PeerHandshake.Parameters {
+func fakeParameters(incarnation: UInt32, attempt: UInt64 = 1) throws -> PeerHandshake.Parameters {
     var result = try parameters(1, nonce: UInt8(incarnation))
     result.identity.incarnation = Incarnation(incarnation)
     result.attempt = attempt

@@ -55,7 +55,7 @@ import Testing
             _ = await second.recorder.wait { $0 == .received(Bytes("psst"), NodeID(1)) }
             try await first.stop()
             await #expect(throws: (any Error).self) {
-                try await FakePeer.connect(try fake(incarnation: 2), port: second.port, on: group.next())
+                try await FakePeer.connect(try fakeParameters(incarnation: 2), port: second.port, on: group.next())
             }
             try await second.stop()
         }
@@ -123,8 +123,9 @@ import Testing
     @Test("a process that dies is noticed by the end of its connection, and its successor by the incarnation")
     func crashAndRestartOfPeerAreDetected() async throws {
         try await withGroup { group in
-            let node = try await lonely(group)
-            let channel = try await FakePeer.connect(try fake(incarnation: 1), port: node.port, on: group.next())
+            let node = try await startLoneNode(group)
+            let channel = try await FakePeer.connect(
+                try fakeParameters(incarnation: 1), port: node.port, on: group.next())
             let up = await node.recorder.wait { if case .up = $0 { true } else { false } }
             #expect(up.contains(.verdict(.up(NodeID(1), Incarnation(1)))))
             try await channel.close()
@@ -135,9 +136,9 @@ import Testing
                 return
             }
             // A new incarnation is also detected while the old one's connection is still open.
-            _ = try await FakePeer.connect(try fake(incarnation: 2), port: node.port, on: group.next())
+            _ = try await FakePeer.connect(try fakeParameters(incarnation: 2), port: node.port, on: group.next())
             _ = await node.recorder.wait { if case .up = $0 { true } else { false } }
-            _ = try await FakePeer.connect(try fake(incarnation: 3), port: node.port, on: group.next())
+            _ = try await FakePeer.connect(try fakeParameters(incarnation: 3), port: node.port, on: group.next())
             let replaced = await node.recorder.wait { if case .up = $0 { true } else { false } }
             #expect(
                 replaced.prefix(3) == [
@@ -146,7 +147,7 @@ import Testing
                     .verdict(.up(NodeID(1), Incarnation(3))),
                 ])
             await #expect(throws: PeerRefusal.self) {
-                _ = try await FakePeer.connect(try fake(incarnation: 2), port: node.port, on: group.next())
+                _ = try await FakePeer.connect(try fakeParameters(incarnation: 2), port: node.port, on: group.next())
             }
             try await node.stop()
         }
@@ -155,8 +156,8 @@ import Testing
     @Test("the end of a heartbeat connection is evidence as well")
     func closedHeartbeatConnectionCausesSuspicion() async throws {
         try await withGroup { group in
-            let node = try await lonely(group)
-            var beating = try fake(incarnation: 1)
+            let node = try await startLoneNode(group)
+            var beating = try fakeParameters(incarnation: 1)
             beating.kind = .heartbeat
             let channel = try await FakePeer.connect(beating, port: node.port, on: group.next())
             _ = await node.recorder.wait { $0 == .verdict(.up(NodeID(1), Incarnation(1))) }
@@ -173,7 +174,8 @@ import Testing
             let nowhere = PeerEndpoint(node: NodeID(1), address: PeerAddress(host: "127.0.0.1", port: 1))
             let node = try await Node.start(2, peers: [nowhere], silence: .milliseconds(200), on: group)
             // Like a frozen process, the fake peer keeps its socket open and sends no heartbeats.
-            let channel = try await FakePeer.connect(try fake(incarnation: 1), port: node.port, on: group.next())
+            let channel = try await FakePeer.connect(
+                try fakeParameters(incarnation: 1), port: node.port, on: group.next())
             let events = await node.recorder.wait { $0 == .down(NodeID(1), .silent) }
             let reasons = events.compactMap { event -> SuspicionReason? in
                 if case .verdict(.suspected(NodeID(1), let reason)) = event { return reason } else { return nil }
@@ -191,8 +193,9 @@ import Testing
     @Test("a peer that does not read backs its link up, and loses it before memory runs out")
     func peerThatDoesNotReadIsDisconnectedOnOverflow() async throws {
         try await withGroup { group in
-            let node = try await lonely(group)
-            let channel = try await FakePeer.connect(try fake(incarnation: 1), port: node.port, on: group.next())
+            let node = try await startLoneNode(group)
+            let channel = try await FakePeer.connect(
+                try fakeParameters(incarnation: 1), port: node.port, on: group.next())
             _ = await node.recorder.wait { if case .up = $0 { true } else { false } }
             let message = Bytes([UInt8](repeating: 3, count: 1 << 20))
             try await channel.setOption(.autoRead, value: false).get()
@@ -277,8 +280,9 @@ import Testing
     @Test("bytes that are no frames close their link, and only that")
     func malformedBytesCloseOnlyTheirLink() async throws {
         try await withGroup { group in
-            let node = try await lonely(group)
-            let channel = try await FakePeer.connect(try fake(incarnation: 1), port: node.port, on: group.next())
+            let node = try await startLoneNode(group)
+            let channel = try await FakePeer.connect(
+                try fakeParameters(incarnation: 1), port: node.port, on: group.next())
             _ = await node.recorder.wait { if case .up = $0 { true } else { false } }
             try await channel.writeAndFlush(ByteBuffer(repeating: 0xee, count: 100))
             let down = await node.recorder.wait { if case .down = $0 { true } else { false } }
@@ -289,14 +293,14 @@ import Testing
             try await channel.closeFuture.get()
             // A newer connection of the same process replaces an open one, an older one is refused.
             _ = try await FakePeer.connect(
-                try fake(incarnation: 1, attempt: 5), port: node.port, on: group.next())
+                try fakeParameters(incarnation: 1, attempt: 5), port: node.port, on: group.next())
             _ = await node.recorder.wait { if case .up = $0 { true } else { false } }
             await #expect(throws: PeerRefusal.self) {
                 _ = try await FakePeer.connect(
-                    try fake(incarnation: 1, attempt: 4), port: node.port, on: group.next())
+                    try fakeParameters(incarnation: 1, attempt: 4), port: node.port, on: group.next())
             }
             _ = try await FakePeer.connect(
-                try fake(incarnation: 1, attempt: 6), port: node.port, on: group.next())
+                try fakeParameters(incarnation: 1, attempt: 6), port: node.port, on: group.next())
             let replaced = await node.recorder.wait { if case .up = $0 { true } else { false } }
             #expect(replaced.first == .down(NodeID(1), .replaced))
             try await node.stop()
@@ -306,20 +310,20 @@ import Testing
     @Test("strangers, wrong secrets and refused stores get no link")
     func refusals() async throws {
         try await withGroup { group in
-            let node = try await lonely(group)
+            let node = try await startLoneNode(group)
             let stranger = try await ClientBootstrap(group: group.next())
                 .connect(host: "127.0.0.2", port: Int(node.port)).get()
             try await stranger.writeAndFlush(ByteBuffer(string: "AMQP\0\0\u{9}\u{1}"))
             try await stranger.closeFuture.get()
 
-            var wrong = try fake(incarnation: 1)
+            var wrong = try fakeParameters(incarnation: 1)
             wrong.secrets = [try secret("guess")]
             await #expect(throws: PeerRefusal(.secret, "n1 does not share a secret with n2")) {
                 _ = try await FakePeer.connect(wrong, port: node.port, on: group.next())
             }
             let store = StoreID(high: 6, low: 6)
             node.recorder.refusedStores.withLock { $0 = [store] }
-            var lost = try fake(incarnation: 1)
+            var lost = try fakeParameters(incarnation: 1)
             lost.identity.store = store
             await #expect(throws: PeerRefusal(.notAdmitted, "another store")) {
                 _ = try await FakePeer.connect(lost, port: node.port, on: group.next())

@@ -7,7 +7,7 @@ let group = GroupID(7)
 let firstLeader = NodeID(2)
 
 /// A `QueueClient` whose leader the test plays. Sent messages and reported events are returned as text.
-final class Dialogue {
+final class ClientHarness {
     var client = QueueClient(group: group, gateway: gateway, incarnation: Incarnation(1))
     private var epoch: UInt64 = 0
     private var batchNumber: UInt64 = 0
@@ -47,13 +47,14 @@ final class Dialogue {
 
     /// Delivers the leader's next batch of events.
     @discardableResult
-    func say(_ events: LeaderEvent..., from node: NodeID = firstLeader) -> [String] {
+    func receiveEvents(_ events: LeaderEvent..., from node: NodeID = firstLeader) -> [String] {
         batchNumber += 1
         return receive(batchOf(events, epoch: epoch, number: batchNumber), from: node)
     }
 
     /// Delivers a batch of events with an arbitrary epoch and number.
-    func sayStale(_ events: LeaderEvent..., epoch: UInt64, number: UInt64, from node: NodeID = firstLeader) -> [String]
+    func receiveOutOfOrder(_ events: LeaderEvent..., epoch: UInt64, number: UInt64, from node: NodeID = firstLeader)
+        -> [String]
     {
         receive(batchOf(events, epoch: epoch, number: number), from: node)
     }
@@ -81,7 +82,7 @@ final class Dialogue {
     var isIdle: Bool { client.isIdle }
     var isGone: Bool { client.isGone }
     var isBlocked: Bool { client.isBlocked }
-    var isRelieved: Bool { client.canUnblock }
+    var canUnblock: Bool { client.canUnblock }
     var unansweredCommands: Int { client.unansweredCommands }
     var unansweredBytes: Int { client.unansweredBytes }
     func unanswered(_ session: SessionID) -> UInt64 { client.unanswered(session) }
@@ -94,14 +95,14 @@ final class Dialogue {
 }
 
 /// A client with session 5 open and attached to the leader.
-func attached() -> (Dialogue, SessionID) {
-    let dialogue = Dialogue()
-    dialogue.client.leaderChanged(to: firstLeader, term: Term(1))
-    let session = dialogue.client.openSession(number: 5)
-    _ = dialogue.flush()
-    dialogue.resumed([5: nil])
-    dialogue.say(.applied(session: 5, through: 1))
-    return (dialogue, session)
+func attached() -> (ClientHarness, SessionID) {
+    let harness = ClientHarness()
+    harness.client.leaderChanged(to: firstLeader, term: Term(1))
+    let session = harness.client.openSession(number: 5)
+    _ = harness.flush()
+    harness.resumed([5: nil])
+    harness.receiveEvents(.applied(session: 5, through: 1))
+    return (harness, session)
 }
 
 func deliver(

@@ -4,7 +4,7 @@ import QuorumQueue
 
 /// Three nodes, each with a replica and a gateway of one queue, over a model of the Raft log and a faulty network.
 final class ToyCluster {
-    enum Weather {
+    enum NetworkModel {
         /// Links are ordered and lossless until they are reset. Both sides are told of a reset.
         case resets
         /// Messages between nodes are also silently dropped, duplicated and reordered.
@@ -56,7 +56,7 @@ final class ToyCluster {
     }
 
     private var random: SeededRandom
-    private let weather: Weather
+    private let network: NetworkModel
     private var isFaultFree = false
     private var nodes: [Node] = []
     private var now = Instant.zero
@@ -72,12 +72,12 @@ final class ToyCluster {
     private(set) var ledger = Ledger()
     private(set) var elections = 0
 
-    init(seed: UInt64, weather: Weather, manners: ToyGateway.Manners) {
+    init(seed: UInt64, network: NetworkModel, behavior: ToyGateway.ClientBehavior) {
         random = SeededRandom(seed: seed)
-        self.weather = weather
+        self.network = network
         wires = Array(repeating: Wire(), count: 9)
         for number in 1...3 as ClosedRange<UInt16> {
-            nodes.append(Node(id: NodeID(number), gateway: ToyGateway(node: NodeID(number), manners: manners)))
+            nodes.append(Node(id: NodeID(number), gateway: ToyGateway(node: NodeID(number), behavior: behavior)))
         }
         elect(0)
     }
@@ -269,7 +269,7 @@ final class ToyCluster {
     }
 
     private func transmit(_ from: Int, _ to: Int) {
-        let isLossy = weather == .storms && !isFaultFree && from != to
+        let isLossy = network == .storms && !isFaultFree && from != to
         for _ in 0..<wires[from * 3 + to].packets.count where isFaultFree || !random.oneIn(3) {
             let count = wires[from * 3 + to].packets.count
             guard count > 0 else { return }

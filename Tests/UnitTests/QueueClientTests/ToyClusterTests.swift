@@ -3,32 +3,33 @@ import Testing
 @Suite struct ToyClusterTests {
     struct Run: CustomTestStringConvertible {
         var seed: UInt64
-        var weather: ToyCluster.Weather
-        var manners: ToyGateway.Manners
-        var testDescription: String { "seed \(seed), \(weather), \(manners)" }
+        var network: ToyCluster.NetworkModel
+        var behavior: ToyGateway.ClientBehavior
+        var testDescription: String { "seed \(seed), \(network), \(behavior)" }
     }
 
     static let runs: [Run] = (1...4 as ClosedRange<UInt64>).flatMap { seed in
         [
-            Run(seed: seed, weather: .resets, manners: .orderly), Run(seed: seed, weather: .storms, manners: .orderly),
-            Run(seed: seed, weather: .resets, manners: .restless),
-            Run(seed: seed, weather: .storms, manners: .restless),
+            Run(seed: seed, network: .resets, behavior: .orderly),
+            Run(seed: seed, network: .storms, behavior: .orderly),
+            Run(seed: seed, network: .resets, behavior: .restless),
+            Run(seed: seed, network: .storms, behavior: .restless),
         ]
     }
 
     @Test(arguments: runs)
     func everyMessageIsConfirmedStoredAndDeliveredExactlyOnce(_ run: Run) {
-        let cluster = ToyCluster(seed: run.seed, weather: run.weather, manners: run.manners)
+        let cluster = ToyCluster(seed: run.seed, network: run.network, behavior: run.behavior)
         for _ in 0..<400 { cluster.step() }
         #expect(cluster.quiesce(rounds: 2_000))
         #expect(cluster.ledger.faults.prefix(5) == [])
         #expect(Set(cluster.stateHashes).count == 1)
         #expect(cluster.elections > 1)
-        #expect(cluster.ledger.fates.count > 300)
-        let bad = cluster.ledger.fates.sorted { $0.key < $1.key }.filter { _, fate in
+        #expect(cluster.ledger.records.count > 300)
+        let bad = cluster.ledger.records.sorted { $0.key < $1.key }.filter { _, record in
             let isDelivered =
-                run.manners == .orderly ? fate.first == 1 && fate.again == 0 : fate.first + fate.again >= 1
-            return !((fate.isConfirmed || fate.isAbandoned) && isDelivered)
+                run.behavior == .orderly ? record.first == 1 && record.again == 0 : record.first + record.again >= 1
+            return !((record.isConfirmed || record.isAbandoned) && isDelivered)
         }
         #expect(bad.prefix(5).map { "\($0.key): \($0.value)" } == [])
     }

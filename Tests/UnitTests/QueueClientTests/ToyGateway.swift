@@ -5,7 +5,7 @@ import QuorumQueue
 /// The record of the messages that all gateways published and received.
 struct Ledger {
     /// The history of one message. `first` counts deliveries without the redelivered flag, and `again` those with it.
-    struct Fate {
+    struct MessageHistory {
         var isConfirmed = false
         /// Whether the session closed before the message was confirmed, so that no confirm is expected.
         var isAbandoned = false
@@ -13,31 +13,33 @@ struct Ledger {
         var again = 0
     }
 
-    var fates: [String: Fate] = [:]
+    var records: [String: MessageHistory] = [:]
     /// The violations that were observed.
     var faults: [String] = []
 
     mutating func published(_ body: String) {
-        if fates.updateValue(Fate(), forKey: body) != nil { faults.append("\(body) published twice") }
+        if records.updateValue(MessageHistory(), forKey: body) != nil { faults.append("\(body) published twice") }
     }
 
     mutating func confirmed(_ body: String) {
-        if fates[body]?.isConfirmed ?? true { faults.append("\(body) confirmed twice") }
-        fates[body]?.isConfirmed = true
+        if records[body]?.isConfirmed ?? true { faults.append("\(body) confirmed twice") }
+        records[body]?.isConfirmed = true
     }
 
-    mutating func abandoned(_ body: String) { fates[body]?.isAbandoned = true }
+    mutating func abandoned(_ body: String) { records[body]?.isAbandoned = true }
 
     mutating func delivered(_ body: String, redelivered: Bool) {
-        if redelivered { fates[body]?.again += 1 } else { fates[body, default: Fate()].first += 1 }
-        if let fate = fates[body], fate.first > 1 { faults.append("\(body) delivered \(fate.first) times unflagged") }
+        if redelivered { records[body]?.again += 1 } else { records[body, default: MessageHistory()].first += 1 }
+        if let record = records[body], record.first > 1 {
+            faults.append("\(body) delivered \(record.first) times unflagged")
+        }
     }
 }
 
 /// A gateway that generates a random load and checks the events that it receives.
 final class ToyGateway {
     /// What the clients of this gateway do.
-    enum Manners {
+    enum ClientBehavior {
         /// Clients never requeue a message or close a session.
         case orderly
         /// Clients requeue messages, detach consumers and close sessions.
@@ -69,12 +71,12 @@ final class ToyGateway {
     private var sessions: [Session] = []
     private var closed: Set<SessionID> = []
     private var nextSession: UInt64 = 1
-    private let manners: Manners
+    private let behavior: ClientBehavior
 
-    init(node: NodeID, manners: Manners) {
+    init(node: NodeID, behavior: ClientBehavior) {
         id = GatewayID(node: node, loop: 0)
         client = QueueClient(group: group, gateway: id, incarnation: Incarnation(1))
-        self.manners = manners
+        self.behavior = behavior
     }
 
     // MARK: Load
@@ -87,8 +89,8 @@ final class ToyGateway {
         case 0..<8: publish(session, count: 1 + Int(random.next(below: 6)), &ledger)
         case 8..<10 where session.consumers.count < 4: attach(session, prefetch: UInt32(1 + random.next(below: 30)))
         case 10: session.gets.append(client.get(session.id, autoAck: false))
-        case 11 where manners == .restless: detach(session, &random)
-        case 12 where manners == .restless && random.oneIn(6): close(session, &ledger)
+        case 11 where behavior == .restless: detach(session, &random)
+        case 12 where behavior == .restless && random.oneIn(6): close(session, &ledger)
         default: settle(session, &random)
         }
     }
@@ -153,7 +155,7 @@ final class ToyGateway {
             for delivery in session.consumers[number]?.unsettled ?? [] {
                 switch random.next(below: 10) {
                 case 0..<2: kept.append(delivery)
-                case 2 where manners == .restless:
+                case 2 where behavior == .restless:
                     client.return(
                         session.id, consumer: number, delivery...delivery, random.oneIn(2) ? .failed : .unused)
                 default: client.settle(session.id, consumer: number, delivery...delivery)

@@ -38,15 +38,15 @@ struct CombinedQueue {
 
     /// Returns whether each message was confirmed.
     @discardableResult
-    mutating func publish(_ batch: [Message], asShare: Bool = false) -> [Bool] {
+    mutating func publish(_ batch: [Message], asTransaction: Bool = false) -> [Bool] {
         for (ordinal, message) in batch.enumerated() {
             messages[MessageID(index: LogIndex(index + 1), ordinal: UInt16(ordinal))] = message
         }
-        let offset = asShare ? 1 : 0
+        let offset = asTransaction ? 1 : 0
         apply(commands: batch.count + offset) { encoder in
-            if asShare { encoder.share(TransactionPart(.first)) }
+            if asTransaction { encoder.transactionPart(TransactionPart(.first)) }
             for var message in batch {
-                message.options.isInTransaction = asShare
+                message.options.isInTransaction = asTransaction
                 guard let job = message.job else {
                     encoder.add(.enqueue(1, message.options))
                     continue
@@ -67,7 +67,7 @@ struct CombinedQueue {
     }
 
     /// Removes the length limits and advances the time past every delay.
-    mutating func ripen() {
+    mutating func removeLimitsAndDelays() {
         var rules = machine.rules
         (rules.maxLength, rules.limits.groupMaxLength) = (nil, 0)
         send(.configure(rules, asOf: .zero))

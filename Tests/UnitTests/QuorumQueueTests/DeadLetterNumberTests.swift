@@ -46,13 +46,13 @@ import Testing
     }
 
     @Test func targetDropsRecentDuplicatesWithBoundedState() throws {
-        var queue = Dialogue(settings: QueueSettings(version: 7))
-        _ = queue.say(.session(session(1), 1), .open)
+        var queue = QueueHarness(settings: QueueSettings(version: 7))
+        _ = queue.apply(.session(session(1), 1), .open)
         let numbers = (1...3_000).map { UInt64($0) * 100 }
         for (offset, number) in (numbers + numbers.suffix(100)).enumerated() {
             var options = PublishOptions(publishingID: PublishingID(publisher: 1, number: number))
             options.isDeadLetter = true
-            _ = queue.say(.session(session(1), UInt64(offset) + 2), .enqueue(1, options))
+            _ = queue.apply(.session(session(1), UInt64(offset) + 2), .enqueue(1, options))
         }
         var writer = ByteWriter()
         queue.machine.encodeSnapshot(into: &writer)
@@ -118,8 +118,8 @@ import Testing
     @Test func theGapsAboveAFloorAreBounded() throws {
         var queue = try source()
         let floor = try floor(of: &queue)
-        var target = Dialogue(settings: QueueSettings(version: 8))
-        _ = target.say(.session(session(1), 1), .open)
+        var target = QueueHarness(settings: QueueSettings(version: 8))
+        _ = target.apply(.session(session(1), 1), .open)
         var effects: [QueueEffect] = []
         for first in stride(from: 0 as UInt64, to: 600_000, by: 2_000) {
             var encoder = CommandEncoder()

@@ -5,19 +5,19 @@ import Testing
 struct DormantQueueTests {
     @Test(arguments: QueueMachine.versions)
     func expandedDormantQueueBehavesLikeOriginal(version: UInt32) throws {
-        var awake = Dialogue()
-        if version > 1 { _ = awake.say(.upgrade(version)) }
-        _ = awake.say(.session(session(1), 1), .open, .enqueue(1), .get(autoAck: false))
-        _ = awake.say(.session(session(1), 4), .close)
-        _ = awake.say(.session(session(2), 1), .open, .purge, .close)
+        var awake = QueueHarness()
+        if version > 1 { _ = awake.apply(.upgrade(version)) }
+        _ = awake.apply(.session(session(1), 1), .open, .enqueue(1), .get(autoAck: false))
+        _ = awake.apply(.session(session(1), 4), .close)
+        _ = awake.apply(.session(session(2), 1), .open, .purge, .close)
         var woken = awake
         woken.machine = try #require(DormantQueue(awake.machine)).expanded()
         #expect(woken.machine.traffic == awake.machine.traffic)
         #expect(woken.machine.traffic.stored == 1)
         // The closed session must stay closed, and a new one must work.
         for id in [session(1), session(3)] {
-            let effects = woken.say(.session(id, 1), .open, .enqueue(2))
-            let expected = awake.say(.session(id, 1), .open, .enqueue(2))
+            let effects = woken.apply(.session(id, 1), .open, .enqueue(2))
+            let expected = awake.apply(.session(id, 1), .open, .enqueue(2))
             #expect(effects == expected)
         }
         #expect(woken.machine.messagesReady == 2)
@@ -25,20 +25,20 @@ struct DormantQueueTests {
     }
 
     @Test func queueWithSessionOrMessageCannotBecomeDormant() {
-        var queue = Dialogue()
-        _ = queue.say(.session(session(1), 1), .open)
+        var queue = QueueHarness()
+        _ = queue.apply(.session(session(1), 1), .open)
         #expect(DormantQueue(queue.machine) == nil)
-        _ = queue.say(.session(session(1), 2), .enqueue(1), .close)
+        _ = queue.apply(.session(session(1), 2), .enqueue(1), .close)
         #expect(DormantQueue(queue.machine) == nil)
     }
 
     @Test func queueWithIgnoredEntriesCannotBecomeDormant() {
-        var queue = Dialogue()
-        _ = queue.say(.session(session(1), 1), .open, .close)
+        var queue = QueueHarness()
+        _ = queue.apply(.session(session(1), 1), .open, .close)
         #expect(DormantQueue(queue.machine) != nil)
         // An entry that comes twice is counted as ignored.
         queue.index -= 1
-        _ = queue.say(.session(session(1), 1), .open, .close)
+        _ = queue.apply(.session(session(1), 1), .open, .close)
         #expect(queue.machine.isEmpty && queue.machine.ignoredCount == 1)
         #expect(DormantQueue(queue.machine) == nil)
     }

@@ -83,7 +83,7 @@ private struct Run {
         let isTransaction = draws(.transactions, oneIn: 2)
         let batch = (0...(isTransaction ? random.next(below: 4) : 0)).map { _ in message() }
         let (before, rules) = (queue, queue.machine.rules)
-        let confirms = queue.publish(batch, asShare: isTransaction)
+        let confirms = queue.publish(batch, asTransaction: isTransaction)
         #expect(Set(confirms).count == 1, name)
         guard confirms[0] else { return #expect(queue.live == before.live && features.contains(.limits), name) }
         // A full queue or group accepts no additional message of any kind, and none grows beyond its limit.
@@ -138,7 +138,7 @@ private struct Run {
 
     /// Checks that a backup, export or move yields a queue with the same delivery order and job keys.
     mutating func checkCopies() throws {
-        queue.ripen()
+        queue.removeLimitsAndDelays()
         let saved = queue.machine.liveRanges.flatMap { range in
             range.ordinals.map { MessageID(index: range.index, ordinal: UInt16($0)) }
         }

@@ -6,15 +6,15 @@ import Testing
 @Suite struct LinkTests {
     /// A queue that is restored from its own snapshot after every entry, with one session per runner of a link.
     private struct Target {
-        var queue = Dialogue()
+        var queue = QueueHarness()
         private var sequences: [UInt64: UInt64] = [:]
 
         var length: Int { Int(queue.machine.messagesReady) }
 
         @discardableResult mutating func apply(_ command: Command, by runner: UInt64 = 1) throws -> [QueueEffect] {
-            if sequences[runner] == nil { _ = queue.say(.session(session(runner), 1), .open) }
+            if sequences[runner] == nil { _ = queue.apply(.session(session(runner), 1), .open) }
             sequences[runner, default: 1] += 1
-            let effects = queue.say(.session(session(runner), sequences[runner, default: 0]), command)
+            let effects = queue.apply(.session(session(runner), sequences[runner, default: 0]), command)
             if case .enqueue(let run) = command { sequences[runner, default: 0] += UInt64(run.count - 1) }
             queue.machine = try QueueMachine(snapshot: queue.machine.snapshot, settings: QueueSettings())
             return effects
@@ -48,7 +48,7 @@ import Testing
             var rules = QueueRules()
             rules.maxLength = length
             rules.overflow = .rejectPublish
-            _ = queue.say(.configure(rules, asOf: LogIndex(queue.index + 1)))
+            _ = queue.apply(.configure(rules, asOf: LogIndex(queue.index + 1)))
         }
     }
 
@@ -134,11 +134,11 @@ import Testing
     }
 
     @Test mutating func theMemoryForLinksIsBounded() throws {
-        var queue = Dialogue()
-        _ = queue.say(.session(session(1), 1), .open)
+        var queue = QueueHarness()
+        _ = queue.apply(.session(session(1), 1), .open)
         for link in 1...3_000 as ClosedRange<UInt64> {
             let round = LinkRound(link: link, epoch: 1, number: 1, window: 1, matchesContent: false)
-            _ = queue.say(.session(session(1), 1 + link), .link(round))
+            _ = queue.apply(.session(session(1), 1 + link), .link(round))
         }
         #expect(queue.machine.snapshot.count < 1_100 * 64)
     }

@@ -81,7 +81,7 @@ extension ReferenceModel {
 
     // MARK: Turns
 
-    mutating func drawTurn(_ group: UInt32) {
+    mutating func moveToEndOfRotation(_ group: UInt32) {
         guard group != 0 else { return }
         work.hasGroups = true
         work.turns = work.turns.filter { $0 != group } + [group]
@@ -93,7 +93,9 @@ extension ReferenceModel {
         var known = Set(waiting.keys)
         let ready = messages.filter { $0.group != 0 && $0.isReady }
         for id in ids {
-            if let group = ready.first(where: { $0.id == id })?.group, known.insert(group).inserted { drawTurn(group) }
+            if let group = ready.first(where: { $0.id == id })?.group, known.insert(group).inserted {
+                moveToEndOfRotation(group)
+            }
         }
     }
 
@@ -105,7 +107,7 @@ extension ReferenceModel {
             guard let holder = message.holder, message.isInProgress, matches(message) else { return nil }
             return (holder, failed.contains(message.id) ? 0 : 1, message.number, message.group)
         }
-        for (_, _, _, group) in released.sorted(by: <) { drawTurn(group) }
+        for (_, _, _, group) in released.sorted(by: <) { moveToEndOfRotation(group) }
     }
 
     // MARK: The next message
@@ -157,8 +159,8 @@ extension ReferenceModel {
 
     /// Moves the group of the message that is about to be assigned to the end of the round-robin order. Messages
     /// without a group count as group 0.
-    mutating func drawTurn(serving at: Int) {
-        guard messages[at].group == 0, backlogTakesTurns else { return drawTurn(messages[at].group) }
+    mutating func moveToEndOfRotation(serving at: Int) {
+        guard messages[at].group == 0, backlogTakesTurns else { return moveToEndOfRotation(messages[at].group) }
         work.turns = work.turns.filter { $0 != 0 } + [0]
     }
 }

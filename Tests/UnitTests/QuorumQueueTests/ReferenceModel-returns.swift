@@ -3,18 +3,23 @@ import QuorumQueue
 
 // Messages that come back from consumers, and dead letters that their consumer cannot publish.
 extension ReferenceModel {
-    func isSuspect(_ message: Message) -> Bool { rules.deliveryLimit.map { message.history.losses > $0 / 2 } ?? false }
+    func isPoisonCandidate(_ message: Message) -> Bool {
+        rules.deliveryLimit.map { message.history.losses > $0 / 2 } ?? false
+    }
 
     /// Requeues the messages of lost consumers. A consumer's possible poison messages count as failed; if it held none,
     /// its oldest message does.
-    mutating func takeLeft(_ numbers: ClosedRange<UInt64> = 0...UInt64.max, by matches: (ConsumerID) -> Bool) {
+    mutating func requeueFromLostConsumers(
+        _ numbers: ClosedRange<UInt64> = 0...UInt64.max, by matches: (ConsumerID) -> Bool
+    ) {
         let left = messages.filter { $0.holder.map(matches) == true && numbers.contains($0.number) }
         var failed: Set<MessageID> = []
         for (holder, held) in Dictionary(grouping: left, by: \.holder) {
             if version < 2 || holder?.number == 0 {
                 failed.formUnion(held.map(\.id))
             } else if let oldest = held.min(by: { $0.number < $1.number }), oldest.history.death == nil {
-                failed.formUnion(held.contains(where: isSuspect) ? held.filter(isSuspect).map(\.id) : [oldest.id])
+                failed.formUnion(
+                    held.contains(where: isPoisonCandidate) ? held.filter(isPoisonCandidate).map(\.id) : [oldest.id])
                 noteLoss(of: Set(held.map(\.id)))
             }
         }
@@ -27,7 +32,7 @@ extension ReferenceModel {
     private mutating func noteLoss(of ids: Set<MessageID>) {
         guard version >= 6 else { return }
         for at in messages.indices where ids.contains(messages[at].id) {
-            if let limit = rules.deliveryLimit, isSuspect(messages[at]) {
+            if let limit = rules.deliveryLimit, isPoisonCandidate(messages[at]) {
                 messages[at].history.deliveryCount = max(messages[at].history.deliveryCount, limit / 2)
             }
             if messages[at].history.losses < .max { messages[at].history.losses += 1 }
@@ -97,13 +102,13 @@ extension ReferenceModel {
     }
 
     /// The blocked dead letters in excess of their consumer's prefetch.
-    var excessLetters: (count: Int, bytes: Int) {
+    var excessDeadLetters: (count: Int, bytes: Int) {
         guard let id = deadConsumer, let consumer = sessions[id.session]?.consumers[id.number] else { return (0, 0) }
         let count = max(0, consumer.blocked.count - consumer.prefetch)
         return (count, consumer.blocked.bytes / max(1, consumer.blocked.count) * count)
     }
 
-    mutating func recallBlockedLetters() {
+    mutating func recallBlockedDeadLetters() {
         guard let id = deadConsumer, sessions[id.session]?.consumers[id.number]?.blocked.count != 0 else { return }
         takeBack(.unused) { $0.holder == id }
         effects.append(.consumerGone(id))

@@ -36,7 +36,7 @@ extension ReferenceModel {
                 found.append(ConsumerID(session: id, number: number))
             }
         }
-        takeLeft { found.contains($0) }
+        requeueFromLostConsumers { found.contains($0) }
         for id in found {
             effects.append(.consumerGone(id))
             detach(id)
@@ -94,7 +94,7 @@ extension ReferenceModel {
         var order: [Int] = []
         var copy = self
         while order.count < skipped + count, let at = copy.nextAssigned {
-            copy.drawTurn(serving: at)
+            copy.moveToEndOfRotation(serving: at)
             copy.messages[at].holder = ConsumerID(session: id, number: 0)
             order.append(at)
         }
@@ -159,7 +159,7 @@ extension ReferenceModel {
         if let id = active, sessions[id.session]?.suspended == true {
             guard turn.contains(where: isEligible) else { return }
             active = nil
-            takeLeft { $0 == id }
+            requeueFromLostConsumers { $0 == id }
         }
         while hasMessage() {
             activate()
@@ -194,14 +194,14 @@ extension ReferenceModel {
     mutating func deliver(to id: ConsumerID, isOperator: Bool = false) {
         guard let at = nextAssigned else { return }
         if !isOperator { for group in Set([0, messages[at].group]) { spendToken(group) } }
-        drawTurn(serving: at)
+        moveToEndOfRotation(serving: at)
         deliver(at, to: id)
     }
 
     mutating func deliver(_ at: Int, to id: ConsumerID) {
         guard let number = sessions[id.session]?.consumers[id.number]?.next else { return }
         sessions[id.session]?.consumers[id.number]?.next += 1
-        if id != deadConsumer && isSuspect(messages[at]) {
+        if id != deadConsumer && isPoisonCandidate(messages[at]) {
             sessions[id.session]?.consumers[id.number]?.poisonCandidate = number
         }
         messages[at].holder = id

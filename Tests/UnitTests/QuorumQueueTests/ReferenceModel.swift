@@ -167,7 +167,7 @@ struct ReferenceModel {
 
     mutating func close(_ ids: [SessionID]) {
         func isClosed(_ consumer: ConsumerID?) -> Bool { consumer.map { ids.contains($0.session) } ?? false }
-        takeLeft { isClosed($0) }
+        requeueFromLostConsumers { isClosed($0) }
         turn.removeAll(where: isClosed)
         if isClosed(active) { active = nil }
         if isClosed(deadConsumer) { deadConsumer = nil }
@@ -216,7 +216,7 @@ struct ReferenceModel {
         if rules.overflow == .dropHead { return true }
         let countsDeadLetters = version < 3 || rules.hasDeadLetterExchange && !(version >= 5 && options.isDeadLetter)
         let leaving = countsDeadLetters ? dead : []
-        let excess = countsDeadLetters ? excessLetters : (count: 0, bytes: 0)
+        let excess = countsDeadLetters ? excessDeadLetters : (count: 0, bytes: 0)
         if let limit = rules.maxLength, readyCount + excess.count + leaving.count + 1 > limit { return false }
         let deadBytes = messages.reduce(excess.bytes) { leaving.contains($1.id) ? $0 + $1.length : $0 }
         if let limit = rules.maxLengthBytes, length > 0, readyBytes + deadBytes + length > limit { return false }
@@ -263,7 +263,7 @@ struct ReferenceModel {
             }
         }
         if isDelayed { message.due = now + (run.options.delay ?? 0) }
-        if message.isReady && heads[message.group] == nil { drawTurn(message.group) }
+        if message.isReady && heads[message.group] == nil { moveToEndOfRotation(message.group) }
         messages.append(message)
         return true
     }
@@ -372,7 +372,7 @@ struct ReferenceModel {
             released(consumer)
         case .return(let number, let numbers, .lost):
             let consumer = ConsumerID(session: id, number: number)
-            takeLeft(numbers) { $0 == consumer }
+            requeueFromLostConsumers(numbers) { $0 == consumer }
             released(consumer)
         case .blocked(let number, let deadLetters):
             if deadConsumer == ConsumerID(session: id, number: number) {
@@ -399,11 +399,11 @@ struct ReferenceModel {
             messages.removeAll { $0.isReady || $0.due != nil }
             record(.purged(UInt64(before - messages.count)), id, sequence)
         case .reviveDeadLetters:
-            recallBlockedLetters()
+            recallBlockedDeadLetters()
             record(.purged(UInt64(dead.count)), id, sequence)
             revive()
         case .purgeDeadLetters:
-            recallBlockedLetters()
+            recallBlockedDeadLetters()
             record(.purged(UInt64(dead.count)), id, sequence)
             messages.removeAll { dead.contains($0.id) }
             dead = []

@@ -5,7 +5,7 @@ import Testing
 
 /// A queue with one session. It is restored from its snapshot after every entry, so the tests also cover the format.
 private struct RetryQueue {
-    private var queue = Dialogue(settings: QueueSettings(version: 5))
+    private var queue = QueueHarness(settings: QueueSettings(version: 5))
     private var sequence: UInt64 = 1
     /// The deliveries that the test has not handled yet. A message is identified by its ordinal.
     var inbox: [(numbers: ClosedRange<UInt64>, message: Int)] = []
@@ -15,11 +15,11 @@ private struct RetryQueue {
     init(messages: Int, version: UInt32 = 8, _ change: (inout QueueRules) -> Void = { _ in }) throws {
         var rules = QueueRules()
         change(&rules)
-        try say(.open, .enqueue(messages), .configure(rules, asOf: .zero), .upgrade(version))
+        try apply(.open, .enqueue(messages), .configure(rules, asOf: .zero), .upgrade(version))
     }
 
-    mutating func say(_ commands: Command...) throws {
-        for case .deliver(let one) in ModelTests.single(queue.say([.session(session(1), sequence)] + commands)) {
+    mutating func apply(_ commands: Command...) throws {
+        for case .deliver(let one) in ModelTests.single(queue.apply([.session(session(1), sequence)] + commands)) {
             inbox.append((one.firstNumber...one.firstNumber, Int(one.firstOrdinal)))
         }
         for command in commands where !command.isLeaderOnly { sequence += UInt64(command.count) }
@@ -30,15 +30,15 @@ private struct RetryQueue {
 
     mutating func awaitTimeout() throws {
         queue.index = try #require(machine.nextTimeout).milliseconds - 1
-        try say(.tick)
+        try apply(.tick)
     }
 
     /// Refuses the first message until it backs off.
     mutating func refuseFirst(by consumer: UInt32 = 1) throws {
         for _ in 0..<11 {
-            if consumer == 0 { try say(.get(autoAck: false)) }
+            if consumer == 0 { try apply(.get(autoAck: false)) }
             let index = try #require(inbox.firstIndex { $0.message == 0 })
-            try say(.return(consumer: consumer, inbox.remove(at: index).numbers, .refused))
+            try apply(.return(consumer: consumer, inbox.remove(at: index).numbers, .refused))
         }
     }
 
@@ -47,7 +47,7 @@ private struct RetryQueue {
         var done: [Int] = []
         while let next = inbox.first {
             done.append(inbox.removeFirst().message)
-            try say(.settle(consumer: 1, next.numbers))
+            try apply(.settle(consumer: 1, next.numbers))
         }
         return done
     }
@@ -58,20 +58,20 @@ struct RetryTests {
     func aConsumerWithAPrefetchOfOneSeesTheQueuesOrder(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
         var queue = try RetryQueue(messages: 6) { $0.singleActiveConsumer = seed % 2 == 0 }
-        try queue.say(.attach(consumer: 1, ConsumerOptions(prefetch: 1)))
+        try queue.apply(.attach(consumer: 1, ConsumerOptions(prefetch: 1)))
         var backOffs = 0
         for message in 0..<6 {
             for left in (0...8 + random.next(below: 13)).reversed() {
                 if queue.inbox.isEmpty {
                     backOffs += 1
                     if random.oneIn(3) {
-                        try queue.say(.detach(consumer: 1), .attach(consumer: 1, ConsumerOptions(prefetch: 1)))
+                        try queue.apply(.detach(consumer: 1), .attach(consumer: 1, ConsumerOptions(prefetch: 1)))
                     }
                     try queue.awaitTimeout()
                 }
                 try #require(queue.inbox.map(\.message) == [message])
                 let numbers = queue.inbox.removeFirst().numbers
-                try queue.say(left == 0 ? .settle(consumer: 1, numbers) : .return(consumer: 1, numbers, .refused))
+                try queue.apply(left == 0 ? .settle(consumer: 1, numbers) : .return(consumer: 1, numbers, .refused))
             }
         }
         #expect(backOffs > 0 && queue.machine.isEmpty)
@@ -79,7 +79,7 @@ struct RetryTests {
 
     @Test(arguments: [false, true]) func otherMessagesBypassBackoffUnlessSingleActiveConsumer(isSingle: Bool) throws {
         var queue = try RetryQueue(messages: 5) { $0.singleActiveConsumer = isSingle }
-        try queue.say(.attach(consumer: 1, ConsumerOptions(prefetch: 2)))
+        try queue.apply(.attach(consumer: 1, ConsumerOptions(prefetch: 2)))
         try queue.refuseFirst()
         #expect(queue.inbox.count == (isSingle ? 1 : 2))
         #expect(try queue.acknowledgeAll() == (isSingle ? [1] : [1, 2, 3, 4]))
@@ -89,22 +89,22 @@ struct RetryTests {
 
     @Test(arguments: [6, 7] as [UInt32]) func aFailingJobDoesNotStopOtherWorkers(version: UInt32) throws {
         var queue = try RetryQueue(messages: 3, version: version)
-        try queue.say(.attach(consumer: 1, ConsumerOptions(prefetch: 1)))
+        try queue.apply(.attach(consumer: 1, ConsumerOptions(prefetch: 1)))
         try queue.refuseFirst()
-        try queue.say(.attach(consumer: 2, ConsumerOptions(prefetch: 1)))
+        try queue.apply(.attach(consumer: 2, ConsumerOptions(prefetch: 1)))
         #expect(queue.inbox.map(\.message) == (version == 6 ? [1] : [1, 2]))
     }
 
     @Test(arguments: [(7, false), (8, false), (8, true)] as [(UInt32, Bool)])
     func aFailingJobStopsASoleWorkerForLessThanAMinute(version: UInt32, hasChosenLimit: Bool) throws {
         var queue = try RetryQueue(messages: 2, version: version) { $0.hasChosenDefaultLimit = hasChosenLimit }
-        try queue.say(.attach(consumer: 1, ConsumerOptions(prefetch: 1)))
+        try queue.apply(.attach(consumer: 1, ConsumerOptions(prefetch: 1)))
         var passed: UInt64?
         while queue.machine.messagesDead == 0 {
             if queue.inbox.isEmpty { try queue.awaitTimeout() }
             let (numbers, message) = queue.inbox.removeFirst()
             if message == 1 { passed = queue.machine.time.milliseconds }
-            try queue.say(message == 1 ? .settle(consumer: 1, numbers) : .return(consumer: 1, numbers, .refused))
+            try queue.apply(message == 1 ? .settle(consumer: 1, numbers) : .return(consumer: 1, numbers, .refused))
         }
         let parked = queue.machine.time.milliseconds
         #expect(passed ?? parked < 36_000)
@@ -115,9 +115,9 @@ struct RetryTests {
         var queue = try RetryQueue(messages: 1) {
             ($0.delayedRetry, $0.delayedRetryMin, $0.delayedRetryMax, $0.delayedRetryMultiplier) = (.all, 100, cap, 3)
         }
-        try queue.say(.attach(consumer: 1, ConsumerOptions()))
+        try queue.apply(.attach(consumer: 1, ConsumerOptions()))
         for delay in [100, 300, 900, 2_700] as [UInt64] {
-            try queue.say(.return(consumer: 1, queue.inbox.removeFirst().numbers, .refused))
+            try queue.apply(.return(consumer: 1, queue.inbox.removeFirst().numbers, .refused))
             #expect(
                 queue.machine.nextTimeout?.milliseconds == queue.machine.time.milliseconds + min(delay, cap ?? .max))
             try queue.awaitTimeout()
@@ -128,8 +128,8 @@ struct RetryTests {
         var queue = try RetryQueue(messages: 50) {
             ($0.delayedRetry, $0.delayedRetryMin, $0.delayedRetryJitter) = (.all, 10_000, 40)
         }
-        try queue.say(.attach(consumer: 1, ConsumerOptions()))
-        try queue.say(.return(consumer: 1, 1...50, .refused))
+        try queue.apply(.attach(consumer: 1, ConsumerOptions()))
+        try queue.apply(.return(consumer: 1, 1...50, .refused))
         let start = queue.machine.time.milliseconds
         var delays: Set<UInt64> = []
         while let due = queue.machine.nextTimeout {
@@ -142,9 +142,9 @@ struct RetryTests {
     @Test func pollingSessionWaitsForBackoffOfMessageItRejected() throws {
         var queue = try RetryQueue(messages: 2)
         try queue.refuseFirst(by: 0)
-        try queue.say(.get(autoAck: false))
+        try queue.apply(.get(autoAck: false))
         try queue.awaitTimeout()
-        try queue.say(.get(autoAck: false))
+        try queue.apply(.get(autoAck: false))
         #expect(queue.inbox.map(\.message) == [0])
     }
 
@@ -153,14 +153,14 @@ struct RetryTests {
         var queue = try RetryQueue(messages: 14, version: version) { $0.deliveryLimit = limit }
         let attach = Command.attach(consumer: 1, ConsumerOptions(prefetch: 10))
         var deaths: UInt32 = 0
-        try queue.say(attach)
+        try queue.apply(attach)
         while !queue.inbox.isEmpty {
             if queue.inbox.contains(where: { $0.message == poison }) {
                 deaths += 1
                 queue.inbox = []
-                try queue.say(.return(consumer: 1, 1...99, .lost), .detach(consumer: 1), attach)
+                try queue.apply(.return(consumer: 1, 1...99, .lost), .detach(consumer: 1), attach)
             } else {
-                try queue.say(.settle(consumer: 1, queue.inbox.removeFirst().numbers))
+                try queue.apply(.settle(consumer: 1, queue.inbox.removeFirst().numbers))
             }
         }
         #expect(queue.machine.messagesReady == 0)
@@ -180,9 +180,9 @@ struct RetryTests {
 
     @Test func consumerHoldingPoisonCandidateGetsOtherMessagesAfterTimeout() throws {
         var queue = try RetryQueue(messages: 4) { $0.deliveryLimit = 1 }
-        try queue.say(.attach(consumer: 1, ConsumerOptions()))
+        try queue.apply(.attach(consumer: 1, ConsumerOptions()))
         queue.inbox = []
-        try queue.say(.return(consumer: 1, 1...4, .lost))
+        try queue.apply(.return(consumer: 1, 1...4, .lost))
         #expect(queue.inbox.count == 1)
         try queue.awaitTimeout()
         #expect(queue.inbox.map(\.message) == [0, 1, 2, 3])

@@ -8,16 +8,16 @@ struct ReturnTests {
     private let id = session(1)
 
     /// A queue whose detached consumer holds `count` messages. Unless they are alike, each is a run of its own.
-    private func holding(_ count: Int, areAlike: Bool) -> (queue: Dialogue, sequence: UInt64) {
-        var queue = Dialogue()
-        _ = queue.say(.session(id, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: UInt32(count))))
+    private func holding(_ count: Int, areAlike: Bool) -> (queue: QueueHarness, sequence: UInt64) {
+        var queue = QueueHarness()
+        _ = queue.apply(.session(id, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: UInt32(count))))
         for first in stride(from: 0, to: count, by: 1_000) {
             let enqueues = (0..<1_000).map {
                 Command.enqueue(1, PublishOptions(expiration: areAlike ? nil : UInt64(1_000_000 + $0)))
             }
-            _ = queue.say([.session(id, UInt64(3 + first))] + enqueues)
+            _ = queue.apply([.session(id, UInt64(3 + first))] + enqueues)
         }
-        _ = queue.say(.session(id, UInt64(3 + count)), .detach(consumer: 1))
+        _ = queue.apply(.session(id, UInt64(3 + count)), .detach(consumer: 1))
         return (queue, UInt64(4 + count))
     }
 
@@ -31,7 +31,7 @@ struct ReturnTests {
         var (queue, sequence) = holding(count, areAlike: false)
         let start = processorSeconds()
         for first in stride(from: 1, through: UInt64(count), by: 20) {
-            _ = queue.say(.session(id, sequence), .return(consumer: 1, first...first + 19, .unused))
+            _ = queue.apply(.session(id, sequence), .return(consumer: 1, first...first + 19, .unused))
             sequence += 1
         }
         #expect(queue.machine.messagesReady == count)
@@ -54,12 +54,12 @@ struct ReturnTests {
             var (queue, sequence) = holding(count, areAlike: areAlike)
             for first in stride(from: 0, to: count, by: 1_000) {
                 let returns = numbers[first..<first + 1_000].map { Command.return(consumer: 1, $0...$0, .unused) }
-                _ = queue.say([.session(id, sequence)] + returns)
+                _ = queue.apply([.session(id, sequence)] + returns)
                 sequence += 1_000
             }
             let hash = queue.machine.stateHash()
             let options = ConsumerOptions(prefetch: UInt32(count))
-            return (hash: hash, effects: queue.say(.session(id, sequence), .attach(consumer: 2, options)))
+            return (hash: hash, effects: queue.apply(.session(id, sequence), .attach(consumer: 2, options)))
         }
         #expect(results[0].hash == results[1].hash && results[0].effects == results[1].effects)
         var starts: [MessageID] = []

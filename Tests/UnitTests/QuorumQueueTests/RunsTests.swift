@@ -5,35 +5,35 @@ import Testing
 /// Uniform traffic is handled in runs of consecutive messages, without work or memory per message.
 struct RunsTests {
     @Test func aThousandMessagesAreOneRunEverywhere() {
-        var queue = Dialogue()
+        var queue = QueueHarness()
         let id = session(1)
         let consumer = ConsumerID(session: id, number: 1)
-        _ = queue.say(.session(id, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 5_000)))
-        let effects = queue.say(.session(id, 3), .enqueue(1_000, length: 10))
-        #expect(effects == [.applied(id, through: 1_002), Dialogue.delivery(consumer, 1, index: 2, 0...999)])
+        _ = queue.apply(.session(id, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 5_000)))
+        let effects = queue.apply(.session(id, 3), .enqueue(1_000, length: 10))
+        #expect(effects == [.applied(id, through: 1_002), QueueHarness.delivery(consumer, 1, index: 2, 0...999)])
         // Messages of unequal length also form one run.
         let mixed = (0..<500).flatMap { _ in [Command.enqueue(1, length: 1), .enqueue(1, length: 2)] }
         #expect(
-            queue.say([.session(id, 1_003)] + mixed)
-                == [.applied(id, through: 2_002), Dialogue.delivery(consumer, 1_001, index: 3, 0...999)])
+            queue.apply([.session(id, 1_003)] + mixed)
+                == [.applied(id, through: 2_002), QueueHarness.delivery(consumer, 1_001, index: 3, 0...999)])
         #expect(queue.machine.deliveries(to: consumer, after: 0).count == 2)
         #expect(queue.machine.deliveries(to: consumer, after: 1_990).map(\.count) == [10])
         // Messages that are requeued in two parts form one run again.
-        let returned = queue.say(
+        let returned = queue.apply(
             .session(id, 2_003), .detach(consumer: 1), .return(consumer: 1, 1_500...2_000, .failed),
             .return(consumer: 1, 1_001...1_499, .failed), .settle(consumer: 1, 1...1_000),
             .attach(consumer: 2, ConsumerOptions()))
         #expect(
             returned == [
                 .applied(id, through: 2_007),
-                Dialogue.delivery(ConsumerID(session: id, number: 2), 1, index: 3, 0...999, acquired: 1, failed: 1),
+                QueueHarness.delivery(ConsumerID(session: id, number: 2), 1, index: 3, 0...999, acquired: 1, failed: 1),
             ])
     }
 
     @Test func aBacklogOfManyEntriesComesOutInOrder() {
-        var queue = Dialogue()
+        var queue = QueueHarness()
         let id = session(1)
-        _ = queue.say(.session(id, 1), .open)
+        _ = queue.apply(.session(id, 1), .open)
         var sequence: UInt64 = 2
         var expected: [MessageID] = []
         var random = SeededRandom(seed: 5)
@@ -42,19 +42,19 @@ struct RunsTests {
             let half = random.oneIn(4) ? 1 : count
             var commands: [Command] = [.session(id, sequence), .enqueue(half)]
             if count > half { commands.append(.enqueue(count - half, length: 1)) }
-            _ = queue.say(commands)
+            _ = queue.apply(commands)
             sequence += UInt64(count)
             expected += (0..<count).map { MessageID(index: LogIndex(entry), ordinal: UInt16($0)) }
         }
         #expect(queue.machine.messagesReady == expected.count)
         #expect(queue.machine.liveMessages() == expected)
         var taken: [MessageID] = []
-        _ = queue.say(.session(id, sequence), .attach(consumer: 1, ConsumerOptions(prefetch: 7)))
+        _ = queue.apply(.session(id, sequence), .attach(consumer: 1, ConsumerOptions(prefetch: 7)))
         taken += queue.held(ConsumerID(session: id, number: 1), after: 0)
         while queue.machine.messagesReady > 0 {
             sequence += 1
             let last = UInt64(taken.count)
-            _ = queue.say(.session(id, sequence), .settle(consumer: 1, 1...last - 1))
+            _ = queue.apply(.session(id, sequence), .settle(consumer: 1, 1...last - 1))
             taken += queue.held(ConsumerID(session: id, number: 1), after: last)
         }
         #expect(taken == expected)
@@ -62,10 +62,10 @@ struct RunsTests {
 
     /// Settling every other message, from the end, fragments the runs as much as possible.
     @Test func settlingInAnyOrderKeepsTheRest() {
-        var queue = Dialogue()
+        var queue = QueueHarness()
         let id = session(1)
         let consumer = ConsumerID(session: id, number: 1)
-        _ = queue.say(
+        _ = queue.apply(
             .session(id, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 4_000)), .enqueue(1_000))
         var left = Set(UInt64(1)...1_000)
         var sequence: UInt64 = 1_003
@@ -73,7 +73,7 @@ struct RunsTests {
         for round in 0..<900 {
             let first = round < 300 ? 1_000 - UInt64(round) * 2 : 1 + random.next(below: 1_000)
             let last = round < 300 || random.oneIn(2) ? first : min(1_000, first + random.next(below: 4))
-            _ = queue.say(.session(id, sequence), .settle(consumer: 1, first...last))
+            _ = queue.apply(.session(id, sequence), .settle(consumer: 1, first...last))
             sequence += 1
             left.subtract(first...last)
             if round % 50 == 0 {
@@ -83,31 +83,31 @@ struct RunsTests {
         }
         #expect(queue.machine.messagesUnacknowledged == left.count)
         #expect(!left.isEmpty)
-        _ = queue.say(.session(id, sequence), .settle(consumer: 1, 1...CommandLimits.number))
+        _ = queue.apply(.session(id, sequence), .settle(consumer: 1, 1...CommandLimits.number))
         #expect(queue.machine.messagesUnacknowledged == 0)
         #expect(queue.machine.liveMessages().isEmpty)
     }
 
     @Test func manyRunsComeBackInLogOrder() {
-        var queue = Dialogue()
+        var queue = QueueHarness()
         let ids = (1...4).map { session($0) }
-        for id in ids { _ = queue.say(.session(id, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 100))) }
-        _ = queue.say(.session(ids[0], 3), .enqueue(200))
+        for id in ids { _ = queue.apply(.session(id, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 100))) }
+        _ = queue.apply(.session(ids[0], 3), .enqueue(200))
         #expect(queue.machine.messagesUnacknowledged == 200)
         let expected = queue.machine.liveMessages()
         for id in [ids[2], ids[0], ids[3], ids[1]] {
             let last = queue.machine.lastApplied(id) ?? 0
-            _ = queue.say(.session(id, last + 1), .detach(consumer: 1), .return(consumer: 1, 1...100, .unused))
+            _ = queue.apply(.session(id, last + 1), .detach(consumer: 1), .return(consumer: 1, 1...100, .unused))
         }
         #expect(queue.machine.messagesReady == 200)
         let reader = session(5)
-        _ = queue.say(.session(reader, 1), .open, .attach(consumer: 9, ConsumerOptions(prefetch: 200)))
+        _ = queue.apply(.session(reader, 1), .open, .attach(consumer: 9, ConsumerOptions(prefetch: 200)))
         #expect(queue.held(ConsumerID(session: reader, number: 9), after: 0) == expected)
     }
 }
 
-extension Dialogue {
-    mutating func say(_ commands: [Command]) -> [QueueEffect] {
+extension QueueHarness {
+    mutating func apply(_ commands: [Command]) -> [QueueEffect] {
         index += 1
         var effects: [QueueEffect] = []
         machine.apply(entry(index, commands), into: &effects)

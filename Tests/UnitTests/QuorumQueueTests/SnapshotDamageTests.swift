@@ -95,9 +95,9 @@ struct SnapshotDamageTests {
 
     /// Each case changes one byte of a valid snapshot to a value that no machine can have.
     @Test func impossibleStatesAreRefused() throws {
-        var queue = Dialogue()
+        var queue = QueueHarness()
         let id = session(1)
-        _ = queue.say(
+        _ = queue.apply(
             .session(id, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 2)), .enqueue(7))
         let bytes = queue.machine.snapshot.toArray()
         // Header: format, version, index 1, time 1, 5 ready, 2 unacknowledged, 1 session, 1 consumer. Then no faults;

@@ -128,33 +128,33 @@ struct SnapshotTests {
 
     /// The highest session number and the newest incarnation must be remembered after their sessions have closed.
     @Test func closedSessionsStayClosedAfterRestore() throws {
-        var queue = Dialogue()
+        var queue = QueueHarness()
         let gone = session(5)
-        _ = queue.say(.session(gone, 1), .open, .enqueue(1), .close)
-        _ = queue.say(.session(session(1, node: 2), 1), .open, .close)
-        _ = queue.say(.gatewayUp(NodeID(2), Incarnation(2)), .gatewayUp(NodeID(3), Incarnation(4)))
+        _ = queue.apply(.session(gone, 1), .open, .enqueue(1), .close)
+        _ = queue.apply(.session(session(1, node: 2), 1), .open, .close)
+        _ = queue.apply(.gatewayUp(NodeID(2), Incarnation(2)), .gatewayUp(NodeID(3), Incarnation(4)))
         queue.machine = try QueueMachine(snapshot: queue.machine.snapshot, settings: QueueSettings())
         #expect(queue.machine.sessionCount == 0)
-        #expect(queue.say(.session(gone, 1), .open, .enqueue(1)) == [.refused(gone, .stale)])
-        #expect(queue.say(.session(gone, 2), .enqueue(1)) == [.refused(gone, .unknown)])
+        #expect(queue.apply(.session(gone, 1), .open, .enqueue(1)) == [.refused(gone, .stale)])
+        #expect(queue.apply(.session(gone, 2), .enqueue(1)) == [.refused(gone, .unknown)])
         for old in [session(9, node: 2), session(1, node: 3, incarnation: 3)] {
-            #expect(queue.say(.session(old, 1), .open) == [.refused(old, .stale)])
+            #expect(queue.apply(.session(old, 1), .open) == [.refused(old, .stale)])
         }
         for new in [session(6), session(1, node: 2, incarnation: 2), session(1, node: 3, incarnation: 4)] {
-            #expect(queue.say(.session(new, 1), .open) == [.applied(new, through: 1)])
+            #expect(queue.apply(.session(new, 1), .open) == [.applied(new, through: 1)])
         }
         #expect(queue.machine.messagesReady == 1)
     }
 
     /// Adjacent runs of the same shape are merged in a snapshot, even if they are separate in memory.
     @Test func snapshotBytesDoNotDependOnRunBoundaries() throws {
-        var queue = Dialogue()
+        var queue = QueueHarness()
         let id = session(1)
-        _ = queue.say(.session(id, 1), .open, .enqueue(4))
+        _ = queue.apply(.session(id, 1), .open, .enqueue(4))
         // The first of these four messages is a duplicate, so the new ones are ordinals 1 to 3.
-        for entry in 0..<UInt64(5) { _ = queue.say(.session(id, 5 + entry * 3), .enqueue(4)) }
+        for entry in 0..<UInt64(5) { _ = queue.apply(.session(id, 5 + entry * 3), .enqueue(4)) }
         let last = try #require(queue.machine.lastApplied(id))
-        _ = queue.say(.session(id, last + 1), .get(autoAck: false))
+        _ = queue.apply(.session(id, last + 1), .get(autoAck: false))
         #expect(queue.machine.messagesReady == 18)
         // The get took ordinal 0 of entry 1, which leaves one run: index 1, ordinal 1, 3 messages, 6 entries. Then no
         // states, nothing delayed, no dead letters, no publishers.
@@ -165,7 +165,7 @@ struct SnapshotTests {
             let commands: [Command] = [
                 .session(id, last + 2 + number * 4), .get(autoAck: false), .enqueue(1), .enqueue(2),
             ]
-            #expect(queue.say(commands) == other.say(commands))
+            #expect(queue.apply(commands) == other.apply(commands))
             #expect(queue.machine.snapshot == other.machine.snapshot)
             other.machine = try QueueMachine(snapshot: other.machine.snapshot, settings: QueueSettings())
         }
@@ -173,10 +173,10 @@ struct SnapshotTests {
 
     /// A snapshot's size grows with the number of runs, and a backlog of equal entries is one run.
     @Test func snapshotOfUniformBacklogIsSmall() throws {
-        var queue = Dialogue()
+        var queue = QueueHarness()
         let id = session(1)
-        _ = queue.say(.session(id, 1), .open)
-        for number in 0..<UInt64(4_000) { _ = queue.say(.session(id, 2 + number * 250), .enqueue(250, length: 0)) }
+        _ = queue.apply(.session(id, 1), .open)
+        for number in 0..<UInt64(4_000) { _ = queue.apply(.session(id, 2 + number * 250), .enqueue(250, length: 0)) }
         #expect(queue.machine.messagesReady == 1_000_000)
         #expect(queue.machine.snapshot.count < 80)
         #expect(queue.machine.liveIndices == [LogIndex(2)...LogIndex(4_001)])
@@ -186,7 +186,7 @@ struct SnapshotTests {
         var sequence: UInt64 = 1_000_002
         for number in 0..<4_000 {
             let count = 1 + number % 7
-            _ = queue.say(.session(id, sequence), .enqueue(count, length: 0))
+            _ = queue.apply(.session(id, sequence), .enqueue(count, length: 0))
             sequence += UInt64(count)
         }
         #expect(queue.machine.snapshot.count < 80 + 4_000 * 5)
@@ -194,26 +194,26 @@ struct SnapshotTests {
     }
 
     @Test func liveIndicesTrackUnsettledMessages() {
-        var queue = Dialogue()
+        var queue = QueueHarness()
         let id = session(1)
-        _ = queue.say(.session(id, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 6)))
+        _ = queue.apply(.session(id, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 6)))
         #expect(queue.machine.liveIndices.isEmpty)
-        for number in 0..<UInt64(5) { _ = queue.say(.session(id, 3 + number * 2), .enqueue(2)) }
+        for number in 0..<UInt64(5) { _ = queue.apply(.session(id, 3 + number * 2), .enqueue(2)) }
         #expect(queue.machine.liveIndices == [LogIndex(2)...LogIndex(6)])
         // Entries 2 and 4 are fully settled. Entry 3 stays live, because one of its messages is unsettled.
-        _ = queue.say(.session(id, 13), .settle(consumer: 1, 1...3))
-        _ = queue.say(.session(id, 14), .settle(consumer: 1, 5...6))
+        _ = queue.apply(.session(id, 13), .settle(consumer: 1, 1...3))
+        _ = queue.apply(.session(id, 14), .settle(consumer: 1, 5...6))
         #expect(queue.machine.liveIndices == [LogIndex(3)...LogIndex(3), LogIndex(5)...LogIndex(6)])
-        _ = queue.say(.session(id, 15), .return(consumer: 1, 4...4, .failed))
+        _ = queue.apply(.session(id, 15), .return(consumer: 1, 4...4, .failed))
         #expect(queue.machine.liveIndices == [LogIndex(3)...LogIndex(3), LogIndex(5)...LogIndex(6)])
-        _ = queue.say(.session(id, 16), .close)
+        _ = queue.apply(.session(id, 16), .close)
         #expect(queue.machine.liveIndices == [LogIndex(3)...LogIndex(3), LogIndex(5)...LogIndex(6)])
     }
 
     @Test func snapshotHeaderHasSummary() throws {
-        var queue = Dialogue()
+        var queue = QueueHarness()
         let id = session(1)
-        _ = queue.say(
+        _ = queue.apply(
             .session(id, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 2)), .enqueue(7))
         let summary = try QueueSnapshotSummary(snapshot: queue.machine.snapshot)
         #expect(summary == queue.machine.summary)
@@ -228,7 +228,7 @@ struct SnapshotTests {
 
     /// A tag of invalid UTF-8 bytes triples in size when it is decoded.
     @Test func longestConsumerTagSurvivesSnapshot() throws {
-        var queue = Dialogue()
+        var queue = QueueHarness()
         let id = session(1)
         let tag = String(repeating: "\u{fffd}", count: CommandLimits.tag)
         var encoder = CommandEncoder()

@@ -11,7 +11,7 @@ import Testing
     }
 
     private func encoded(_ batches: CommandBatch...) -> Bytes {
-        Bytes(SpooledBatches.encode(batches, pieceLimit: 50).flatMap { $0.toArray() })
+        Bytes(SpooledBatches.encode(batches, chunkLimit: 50).flatMap { $0.toArray() })
     }
 
     private func replayed(_ spool: Bytes) -> QueueMachine {
@@ -37,7 +37,7 @@ import Testing
 
     @Test func encodingDoesNotDependOnSession() {
         let pieces = [4, 5].map { (number: UInt64) in
-            SpooledBatches.encode([batch(.session(session(number), number), .enqueue(2, length: 700))], pieceLimit: 500)
+            SpooledBatches.encode([batch(.session(session(number), number), .enqueue(2, length: 700))], chunkLimit: 500)
         }
         #expect(pieces[0] == pieces[1] && pieces[0].suffix(4).map(\.count) == [500, 200, 500, 200])
     }

@@ -12,7 +12,7 @@ extension Command {
     }
 }
 
-extension Dialogue {
+extension QueueHarness {
     /// The offsets that the last entry has appended, with the entry that holds their messages.
     fileprivate var appended: [String] {
         (machine.stream?.appended ?? []).map {
@@ -26,41 +26,42 @@ extension Dialogue {
     private let b = session(1, node: 2)
 
     @Test func streamAppendsEachMessageOnceAndKeepsNoEntryLive() {
-        var stream = Dialogue()
-        _ = stream.say(.session(a, 1), .open, .client(.create(initialOffset: 10)), .enqueue(2), .enqueue(1, length: 5))
+        var stream = QueueHarness()
+        _ = stream.apply(
+            .session(a, 1), .open, .client(.create(initialOffset: 10)), .enqueue(2), .enqueue(1, length: 5))
         #expect(stream.appended == ["10..<13 of 1"])
-        #expect(stream.say(.session(a, 4), .enqueue(3)) == [.applied(a, through: 6)])
+        #expect(stream.apply(.session(a, 4), .enqueue(3)) == [.applied(a, through: 6)])
         #expect(stream.appended == ["13..<14 of 2"])
-        _ = stream.say(.session(b, 1), .open, .client(.create(initialOffset: 0)))
+        _ = stream.apply(.session(b, 1), .open, .client(.create(initialOffset: 0)))
         #expect(stream.appended.isEmpty && stream.machine.liveIndices.isEmpty)
         #expect(stream.machine.listedMessages == 4 && stream.machine.messagesReady == 0)
     }
 
     @Test func archiveKeepsMessagesInAcknowledgementOrder() {
-        var queue = Dialogue()
-        _ = queue.say(.session(a, 1), .open, .enqueue(5), .attach(consumer: 1, ConsumerOptions()))
-        _ = queue.say(.session(a, 8), .settle(consumer: 1, 1...1), .leader(.keepHistory(true)))
+        var queue = QueueHarness()
+        _ = queue.apply(.session(a, 1), .open, .enqueue(5), .attach(consumer: 1, ConsumerOptions()))
+        _ = queue.apply(.session(a, 8), .settle(consumer: 1, 1...1), .leader(.keepHistory(true)))
         #expect(queue.appended.isEmpty)
-        _ = queue.say(
+        _ = queue.apply(
             .session(a, 9), .settle(consumer: 1, 4...5), .discard(consumer: 1, 3...3), .settle(consumer: 1, 1...3))
         #expect(queue.appended == ["0..<2 of 1", "2..<3 of 1"])
-        _ = queue.say(.leader(.keepHistory(false)), .session(a, 12), .enqueue(1))
-        _ = queue.say(.session(a, 13), .settle(consumer: 1, 6...6))
+        _ = queue.apply(.leader(.keepHistory(false)), .session(a, 12), .enqueue(1))
+        _ = queue.apply(.session(a, 13), .settle(consumer: 1, 6...6))
         #expect(queue.appended.isEmpty && queue.machine.stream?.status.recordCount == 3)
     }
 
     @Test func theConsumersOfAnExpiredSessionLeaveTheirGroups() throws {
-        var stream = Dialogue()
+        var stream = QueueHarness()
         let join = Command.client(.join(group: "g", consumer: 1, partition: nil))
-        _ = stream.say(.session(a, 1), .open, .client(.create(initialOffset: 0)), join, .session(b, 1), .open, join)
+        _ = stream.apply(.session(a, 1), .open, .client(.create(initialOffset: 0)), join, .session(b, 1), .open, join)
         var writer = ByteWriter()
         stream.machine.encodeSnapshot(into: &writer)
         let restored = try QueueMachine(snapshot: writer.take(), settings: QueueSettings())
         #expect(restored.stateHash() == stream.machine.stateHash())
         stream.machine = restored
-        _ = stream.say(.gatewayDown(NodeID(1)))
+        _ = stream.apply(.gatewayDown(NodeID(1)))
         #expect(stream.machine.stream?.groups.status(of: "g")?.active.session == StreamSessionID(a))
-        _ = stream.say(.gatewayExpired(NodeID(1)))
+        _ = stream.apply(.gatewayExpired(NodeID(1)))
         #expect(stream.machine.stream?.groups.status(of: "g")?.active.session == StreamSessionID(b))
     }
 }

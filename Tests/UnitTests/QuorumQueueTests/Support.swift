@@ -61,7 +61,7 @@ extension CommandEncoder {
         case .reread(let consumer, let numbers, let first): reread(consumer: consumer, numbers, numberedFrom: first)
         case .edit(let change): edit(change)
         case .cancelJob(let key): cancelJob(key)
-        case .share(let announced): share(announced)
+        case .transactionPart(let announced): transactionPart(announced)
         case .lookAhead(let consumer, let limit): lookAhead(consumer: consumer, limit)
         case .readFloor: readFloor()
         case .take: takeMessage()
@@ -87,13 +87,13 @@ func session(_ number: UInt64, node: UInt16 = 1, shard: UInt16 = 0, incarnation:
 }
 
 /// A `QueueMachine` that the test drives directly. Each call applies one entry and returns its effects.
-struct Dialogue {
+struct QueueHarness {
     var machine: QueueMachine
     var index: UInt64 = 0
 
     init(settings: QueueSettings = QueueSettings()) { machine = QueueMachine(settings: settings) }
 
-    mutating func say(_ commands: Command...) -> [QueueEffect] {
+    mutating func apply(_ commands: Command...) -> [QueueEffect] {
         index += 1
         var effects: [QueueEffect] = []
         machine.apply(entry(index, commands), into: &effects)

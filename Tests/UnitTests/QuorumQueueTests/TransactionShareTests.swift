@@ -13,14 +13,16 @@ import Testing
         return .enqueue(count, options)
     }
 
-    private let firstPart = Command.share(TransactionPart(.first))
+    private let firstPart = Command.transactionPart(TransactionPart(.first))
 
     @Test(arguments: [false, true], [4, 5] as [UInt64])
     func transactionPartIsStoredWholeOrNotAtAll(isSplit: Bool, room: UInt64) throws {
         var queue = try queue(room: room)
         if isSplit {
-            _ = try queue.apply([.share(TransactionPart(.first, laterMessages: 3, laterBytes: 9)), messages(2)])
-            _ = try queue.apply([.share(TransactionPart(.next)), messages(3)])
+            _ = try queue.apply([
+                .transactionPart(TransactionPart(.first, laterMessages: 3, laterBytes: 9)), messages(2),
+            ])
+            _ = try queue.apply([.transactionPart(TransactionPart(.next)), messages(3)])
         } else {
             _ = try queue.apply([firstPart, messages(5)])
         }
@@ -32,14 +34,14 @@ import Testing
         var delayed = PublishOptions(delay: 1_000)
         delayed.isInTransaction = true
         _ = try queue.apply([firstPart, messages(3)])
-        _ = try queue.apply([.share(TransactionPart(.next)), .enqueue(1, delayed)])
+        _ = try queue.apply([.transactionPart(TransactionPart(.next)), .enqueue(1, delayed)])
         #expect(queue.list(.ready).count == 3 && queue.list(.delayed).count == 1)
     }
 
     @Test func refusedPartDoesNotAffectNextOne() throws {
         var queue = try queue(room: 3)
         _ = try queue.apply([
-            firstPart, messages(5), firstPart, messages(2), .share(TransactionPart(.refused)), messages(1),
+            firstPart, messages(5), firstPart, messages(2), .transactionPart(TransactionPart(.refused)), messages(1),
         ])
         #expect(queue.machine.messagesReady == 2)
     }
@@ -60,7 +62,7 @@ import Testing
     @Test(arguments: [2, 3], [TransactionPart.Part.first, .next])
     func oneFullGroupRefusesThePart(count: Int, part: TransactionPart.Part) throws {
         var queue = try LimitedQueue { ($0.limits.grouping, $0.limits.groupMaxLength) = (1, 2) }
-        _ = try queue.apply([.share(TransactionPart(part)), messages(1, group: 1), messages(count, group: 2)])
+        _ = try queue.apply([.transactionPart(TransactionPart(part)), messages(1, group: 1), messages(count, group: 2)])
         #expect(queue.machine.messagesReady == (count == 2 ? 3 : 0))
     }
 

@@ -42,7 +42,7 @@ extension ModelRun {
     }
 
     /// Takes one step towards making every node a voter.
-    mutating func mend(_ leader: NodeID) {
+    mutating func promoteAllNodes(_ leader: NodeID) {
         for node in cluster.nodes { step(leader, for: node) }
     }
 
@@ -60,7 +60,7 @@ extension ModelRun {
         cluster.crash(node)
         cluster.network.removeAll { $0.from == node || $0.to == node }
         cluster.snapshots.removeAll { $0.from == node || $0.to == node }
-        cluster.replicas[position].founding = cluster.founding.without(node, voters: true)
+        cluster.replicas[position].initialConfiguration = cluster.initialConfiguration.without(node, voters: true)
         cluster.replicas[position].disk = ToyDisk()
         cluster.forgetVotes(of: node)
         cluster.replacedDisks += 1
@@ -71,7 +71,8 @@ extension ModelRun {
 extension ToyReplica {
     /// The configurations that the replica could restore at a restart.
     fileprivate var configurationsOnDisk: [IndexedConfiguration] {
-        let all = [IndexedConfiguration(index: .zero, configuration: founding)] + disk.restored.configurations
+        let all =
+            [IndexedConfiguration(index: .zero, configuration: initialConfiguration)] + disk.restored.configurations
         return Array(all[(all.lastIndex { $0.index <= disk.snapshotIndex } ?? 0)...])
     }
 }

@@ -55,7 +55,7 @@ extension ModelRun {
     /// leader reconnects to the node.
     mutating func forgetVote() {
         for replica in cluster.replicas where replica.isUp && replica.core.role == .leader {
-            for voter in cluster.replicas where voter.isUp && !cluster.doubtful.contains(voter.core.id) {
+            for voter in cluster.replicas where voter.isUp && !cluster.nodesWithLostRecords.contains(voter.core.id) {
                 let node = voter.core.id
                 guard let vote = voter.disk.hardState.vote, vote != node, vote != replica.core.id,
                     voter.disk.hardState.term > replica.core.term,
@@ -68,7 +68,7 @@ extension ModelRun {
                 for _ in 0..<4 { cluster.finishWrite(vote) }
                 isolate(vote)
                 cluster.crash(node)
-                cluster.doubtful.append(node)
+                cluster.nodesWithLostRecords.append(node)
                 cluster.replicas[cluster.position(of: node)].disk.hardState = HardState(term: replica.core.term)
                 cluster.restart(node)
                 cluster.input(replica.core.id) { core, ready in core.retransmit(node, into: &ready) }
@@ -83,10 +83,10 @@ extension ModelRun {
     mutating func loseRecords() {
         let node = anyNode()
         let position = cluster.position(of: node)
-        guard !cluster.doubtful.contains(node) else { return }
+        guard !cluster.nodesWithLostRecords.contains(node) else { return }
         losses -= 1
         cluster.crash(node)
-        cluster.doubtful.append(node)
+        cluster.nodesWithLostRecords.append(node)
         var disk = cluster.replicas[position].disk
         if random.oneIn(4) { disk = ToyDisk(hardState: disk.hardState) }
         let base = Int(disk.snapshotIndex.rawValue)

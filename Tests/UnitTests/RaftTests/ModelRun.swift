@@ -192,7 +192,7 @@ struct ModelRun {
                 for other in cluster.nodes where core.awaitsReply(from: other) || needsLeaderContact(other) {
                     cluster.input(node) { core, ready in core.retransmit(other, into: &ready) }
                 }
-                if usesChanges { mend(node) }
+                if usesChanges { promoteAllNodes(node) }
                 if core.needsCommitBroadcast {
                     cluster.input(node) { core, ready in core.broadcastCommit(into: &ready) }
                 }

@@ -114,7 +114,7 @@ import Testing
             totals.compactions += run.cluster.compactions
             totals.installs += run.cluster.installs
             totals.droppedSuffixes += run.cluster.droppedSuffixes
-            totals.losses += run.cluster.doubtful.count
+            totals.losses += run.cluster.nodesWithLostRecords.count
             if !run.cluster.failures.isEmpty || !hasHealed { break }
         }
         return totals

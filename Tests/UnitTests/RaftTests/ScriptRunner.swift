@@ -103,7 +103,7 @@ struct ScriptRunner {
             }
         case "log":
             for node in try arguments.nodes(or: cluster.nodes) {
-                let words = cluster.logWords(of: node)
+                let words = cluster.logSummary(of: node)
                 cluster.note(words)
             }
         case "network":
@@ -130,7 +130,7 @@ struct ScriptRunner {
     private mutating func restore(_ arguments: ScriptArguments) throws {
         let node = try arguments.node(at: 0)
         var disk = arguments.named["log"] == nil ? cluster.replicas[cluster.position(of: node)].disk : ToyDisk()
-        if arguments.named["may-vote"] == "no" { cluster.doubtful.append(node) }
+        if arguments.named["may-vote"] == "no" { cluster.nodesWithLostRecords.append(node) }
         disk.hardState.term = Term(try arguments.number("term") ?? 0)
         disk.hardState.vote = try arguments.number("vote").map { NodeID(UInt16($0)) }
         for run in (arguments.named["log"] ?? "").split(separator: ",") {
@@ -145,7 +145,7 @@ struct ScriptRunner {
         if let base = try arguments.number("base") { disk.snapshotIndex = LogIndex(base) }
         cluster.restore(
             node, disk: disk, mayVote: arguments.named["may-vote"] != "no",
-            isJoined: arguments.named["joined"] != "no", mayLead: arguments.named["may-lead"] != "no")
+            isLogVerified: arguments.named["joined"] != "no", mayLead: arguments.named["may-lead"] != "no")
     }
 
     private mutating func deliverSnapshot(_ arguments: ScriptArguments) throws {

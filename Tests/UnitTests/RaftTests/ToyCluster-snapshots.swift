@@ -85,12 +85,12 @@ extension ToyCluster {
         replicas[position].core.installSnapshot(
             index: envelope.snapshot.index, term: envelope.snapshot.term,
             configuration: envelope.snapshot.configuration
-                ?? IndexedConfiguration(index: .zero, configuration: founding),
+                ?? IndexedConfiguration(index: .zero, configuration: initialConfiguration),
             leaderTerm: envelope.leaderTerm, from: envelope.from, into: &ready)
         let isInstalled = ready.snapshotInstalled != nil
         if isInstalled {
             // A replica on an empty disk learns the group's original configuration from the snapshot.
-            replicas[position].founding = founding
+            replicas[position].initialConfiguration = initialConfiguration
             check(envelope.snapshot.index > commit, "an old snapshot is installed")
             replicas[position].log =
                 envelope.snapshot.entries

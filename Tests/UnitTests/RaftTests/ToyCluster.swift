@@ -8,13 +8,13 @@ struct ToyCluster {
     /// All nodes, including non-members.
     let nodes: [NodeID]
     /// The configuration with which the group was created.
-    let founding: RaftConfiguration
+    let initialConfiguration: RaftConfiguration
     var replicas: [ToyReplica]
     var network: [Envelope] = []
     /// Snapshots under way.
     var snapshots: [SnapshotEnvelope] = []
     /// Nodes whose disks lost records. They do not vote or count towards a commit, and may lack acknowledged entries.
-    var doubtful: [NodeID] = []
+    var nodesWithLostRecords: [NodeID] = []
     /// Broken invariants; empty in a correct run.
     var failures: [String] = []
     /// A text trace of the events, recorded only for scripts.
@@ -49,9 +49,11 @@ struct ToyCluster {
     init(voters: [NodeID], spares: [NodeID] = [], group: GroupID = GroupID(0), isTraced: Bool = false) {
         self.group = group
         nodes = voters + spares
-        let founding = RaftConfiguration(voters: voters)
-        self.founding = founding
-        replicas = nodes.map { ToyReplica(id: $0, group: group, founding: founding, disk: ToyDisk()) }
+        let initialConfiguration = RaftConfiguration(voters: voters)
+        self.initialConfiguration = initialConfiguration
+        replicas = nodes.map {
+            ToyReplica(id: $0, group: group, initialConfiguration: initialConfiguration, disk: ToyDisk())
+        }
         trace = isTraced ? [] : nil
     }
 
@@ -74,12 +76,13 @@ struct ToyCluster {
 
     /// Starts `node` over from `disk`.
     mutating func restore(
-        _ node: NodeID, disk: ToyDisk, mayVote: Bool = true, isJoined: Bool = true, mayLead: Bool = true,
+        _ node: NodeID, disk: ToyDisk, mayVote: Bool = true, isLogVerified: Bool = true, mayLead: Bool = true,
         hasRun: Bool = false
     ) {
         replicas[position(of: node)] = ToyReplica(
-            id: node, group: group, founding: replicas[position(of: node)].founding, disk: disk, mayVote: mayVote,
-            isJoined: isJoined, mayLead: mayLead, hasRun: hasRun)
+            id: node, group: group, initialConfiguration: replicas[position(of: node)].initialConfiguration, disk: disk,
+            mayVote: mayVote,
+            isLogVerified: isLogVerified, mayLead: mayLead, hasRun: hasRun)
     }
 
     /// Crashes `node`. The first `survivors` unfinished writes reach the disk without being reported as durable.
@@ -91,7 +94,7 @@ struct ToyCluster {
     }
 
     mutating func restart(_ node: NodeID) {
-        let isIntact = !doubtful.contains(node)
+        let isIntact = !nodesWithLostRecords.contains(node)
         restore(node, disk: replicas[position(of: node)].disk, mayVote: isIntact, mayLead: isIntact, hasRun: true)
     }
 
@@ -263,7 +266,7 @@ struct ToyCluster {
             let shown = requests[node, default: [:]].updateValue(message, forKey: message.term)
             check(
                 shown == nil || shown?.lastIndex == message.lastIndex && shown?.lastTerm == message.lastTerm
-                    || doubtful.contains(node), "\(node) asks with two logs in \(message.term)")
+                    || nodesWithLostRecords.contains(node), "\(node) asks with two logs in \(message.term)")
         case .voteReply(let message):
             check(message.term <= disk.hardState.term, "\(node) reveals an unwritten term")
             if message.isGranted && disk.hardState.term == message.term {
@@ -330,7 +333,7 @@ struct ToyCluster {
 
     /// Returns the configurations in the replica's log, starting with the one in effect at the base index.
     private func expectedConfigurations(of replica: ToyReplica) -> [IndexedConfiguration] {
-        var placed = [IndexedConfiguration(index: .zero, configuration: replica.founding)]
+        var placed = [IndexedConfiguration(index: .zero, configuration: replica.initialConfiguration)]
         for (position, entry) in replica.log.enumerated() {
             guard let configuration = entry.configuration else { continue }
             placed.append(IndexedConfiguration(index: LogIndex(UInt64(position) + 1), configuration: configuration))
@@ -356,7 +359,7 @@ struct ToyCluster {
         let holders = replicas.filter {
             // A node that later lost records did hold the entries that it acknowledged.
             configuration.voters.contains($0.core.id)
-                && (doubtful.contains($0.core.id) || $0.disk.holds(entry, at: LogIndex(UInt64(count))))
+                && (nodesWithLostRecords.contains($0.core.id) || $0.disk.holds(entry, at: LogIndex(UInt64(count))))
         }.count
         check(holders >= configuration.quorum, "\(node) commits \(count) that only \(holders) disks have")
         check(entry.term == replica.core.term, "\(node) commits an entry of an earlier term by counting")

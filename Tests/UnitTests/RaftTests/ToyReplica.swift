@@ -98,7 +98,7 @@ struct ToyDisk {
 struct ToyReplica {
     var core: RaftCore
     /// The configuration that applies before any configuration entry, as far as this replica knows it.
-    var founding: RaftConfiguration
+    var initialConfiguration: RaftConfiguration
     /// The entry at index i is at i - 1. Those up to the core's base stand for the state machine.
     var log: [ToyEntry]
     var disk: ToyDisk
@@ -110,16 +110,16 @@ struct ToyReplica {
     var isInstalling: Bool { writes.contains { $0.received != nil } }
 
     init(
-        id: NodeID, group: GroupID, founding: RaftConfiguration, disk: ToyDisk, mayVote: Bool = true,
-        isJoined: Bool = true, mayLead: Bool = true, hasRun: Bool = false
+        id: NodeID, group: GroupID, initialConfiguration: RaftConfiguration, disk: ToyDisk, mayVote: Bool = true,
+        isLogVerified: Bool = true, mayLead: Bool = true, hasRun: Bool = false
     ) {
         var restored = disk.restored
         restored.mayHaveCampaigned = hasRun
         restored.mayVote = mayVote
-        restored.isJoined = isJoined
+        restored.isLogVerified = isLogVerified
         restored.mayLead = mayLead
-        core = RaftCore(id: id, group: group, configuration: founding, restored: restored)
-        self.founding = founding
+        core = RaftCore(id: id, group: group, configuration: initialConfiguration, restored: restored)
+        self.initialConfiguration = initialConfiguration
         log = disk.log
         knownCommit = disk.snapshotIndex
         self.disk = disk

@@ -70,7 +70,7 @@ extension ToyCluster {
         line += " leader \(core.leader.map { "\($0)" } ?? "-") commit \(core.commit) last \(core.lastIndex)"
         line += " durable \(core.durableIndex)"
         if core.baseIndex > .zero { line += " base \(core.baseIndex)/\(core.baseTerm)" }
-        if core.configuration != founding {
+        if core.configuration != initialConfiguration {
             line += " voters \(core.configuration.voters.map { "\($0)" }.joined(separator: ","))"
             if !core.configuration.learners.isEmpty {
                 line += " learners \(core.configuration.learners.map { "\($0)" }.joined(separator: ","))"
@@ -87,7 +87,7 @@ extension ToyCluster {
     }
 
     /// The terms of the entries in memory, in runs.
-    func logWords(of node: NodeID) -> String {
+    func logSummary(of node: NodeID) -> String {
         var runs: [(term: Term, count: Int)] = []
         for entry in replicas[position(of: node)].log {
             if let last = runs.last, last.term == entry.term {

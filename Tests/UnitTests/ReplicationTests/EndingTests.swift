@@ -19,7 +19,7 @@ import Topology
             _ = nodes[node.rawValue].propose(.nodeIncarnation(node, Incarnation(1)), now: nodes.now)
         }
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         return nodes
     }
 
@@ -83,7 +83,7 @@ import Topology
         nodes.stalled = [NodeID(2), NodeID(3)]
         for command in [TopologyCommand.putPolicy(policy), .deletePolicy(.user, vhost: "v", name: "short")] {
             _ = nodes[1].propose(command, now: nodes.now)
-            nodes.settle()
+            nodes.runUntilIdle()
         }
         nodes.release(NodeID(2))
         nodes.release(NodeID(3))
@@ -114,7 +114,7 @@ import Topology
         let nodes = makeCluster()
         let queue = try #require(nodes.declareQueue(placement: transient(1)))
         _ = nodes[1].propose(.deleteQueue(vhost: "v", name: "q", expected: nil), now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         nodes.advance(milliseconds: 200)
         #expect(!nodes[1].replicaGroups.contains(queue.group))
         guard case .groupRemoved? = nodes.records[NodeID(1)]?.last(where: { $0.group == queue.group }) else {
@@ -241,7 +241,8 @@ import Topology
         let nodes = makeCluster(knowing: level)
         let queue = try #require(
             nodes.declareQueue(
-                arguments: ["x-expires": .int(1_000)], placement: isReplicated ? ToyNodes.everywhere : transient(1)))
+                arguments: ["x-expires": .int(1_000)],
+                placement: isReplicated ? ToyNodes.quorumOnAllNodes : transient(1)))
         let client = ToyClient(queue, nodes)
         nodes.advance(milliseconds: 900)
         // A declaration asks for the counts.

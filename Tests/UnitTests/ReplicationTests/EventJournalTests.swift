@@ -70,7 +70,7 @@ import Topology
         let before = nodes[1].journal.next
         for name in ["a", "b", "c"] {
             _ = nodes[1].propose(.putVirtualHost(.init(name: name)), now: nodes.now)
-            nodes.settle()
+            nodes.runUntilIdle()
         }
         #expect(nodes[2].topology.virtualHost("c") != nil)
         #expect(nodes[1].journal.next == before)
@@ -83,7 +83,7 @@ import Topology
         nodes.cut = [NodeID(1)]
         for survivor: UInt16 in [2, 3] { nodes[survivor].nodeSuspected(NodeID(1), now: nodes.now) }
         #expect(nodes[2].campaigns.leaderlessGroups == 1 && nodes[3].campaigns.leaderlessGroups == 1)
-        nodes.settle()
+        nodes.runUntilIdle()
         nodes.advance(milliseconds: 25)
         let winner: UInt16 = try #require([2, 3].first { nodes.topology(of: $0)?.isServing == true })
         let other = 5 - winner

@@ -16,7 +16,7 @@ import Topology
     }
 
     @Test func readWindowsShareABudgetAndAreFreedWhenIdle() throws {
-        let nodes = ToyNodes.withHost(MemoryBoundTests.small)
+        let nodes = ToyNodes.withVirtualHost(MemoryBoundTests.small)
         var clients: [ToyClient] = []
         for number in 0..<10 { clients.append(nodes.fill(try nodes.queue("q\(number)"), messages: 15)) }
         var peak = 0
@@ -33,7 +33,7 @@ import Topology
     }
 
     @Test func restartLimitsConcurrentLogReads() throws {
-        let nodes = ToyNodes.withHost(MemoryBoundTests.small)
+        let nodes = ToyNodes.withVirtualHost(MemoryBoundTests.small)
         let queues = try (0..<10).map { try nodes.queue("q\($0)") }
         for queue in queues { nodes.fill(queue, messages: 30) }
         nodes.restart()
@@ -45,7 +45,7 @@ import Topology
     }
 
     @Test func aLeaderWithASlowDiskStopsProposingAndHandsOver() throws {
-        let nodes = ToyNodes.withHost(MemoryBoundTests.small)
+        let nodes = ToyNodes.withVirtualHost(MemoryBoundTests.small)
         let queue = try nodes.queue(ledBy: 2)
         nodes.stalled = [NodeID(2)]
         let client = ToyClient(queue, nodes)
@@ -54,17 +54,17 @@ import Topology
             nodes.advance(milliseconds: 5)
         }
         #expect(nodes[2].inspector.memoryUse.cached < 25_000)
-        #expect(nodes.server(of: queue) == 2)
+        #expect(nodes.servingLeader(of: queue) == 2)
         nodes.advance(milliseconds: 1_100)
         nodes.fill(queue, messages: 1, generation: 2)
-        #expect([1, 3].contains(nodes.server(of: queue)))
+        #expect([1, 3].contains(nodes.servingLeader(of: queue)))
     }
 
     @Test(arguments: [false, true])
     func returningNodeWithStalledDiskIsSentBoundedBacklog(bySnapshots: Bool) throws {
         var configuration = MemoryBoundTests.small
         if bySnapshots { configuration.snapshotThreshold = 16 }
-        let nodes = ToyNodes.withHost(configuration)
+        let nodes = ToyNodes.withVirtualHost(configuration)
         let queues = try (0..<20).map { try nodes.queue("q\($0)") }
         nodes.cut(NodeID(3))
         for queue in queues { nodes.fill(queue, messages: 10) }
@@ -82,7 +82,7 @@ import Topology
     }
 
     @Test func aFormerLeaderIsSentOnlyWhatItLacks() throws {
-        let nodes = ToyNodes.withHost()
+        let nodes = ToyNodes.withVirtualHost()
         let queue = try nodes.queue(ledBy: 2)
         nodes.fill(queue, messages: 200)
         nodes.cut(NodeID(2))

@@ -19,7 +19,7 @@ import Topology
         nodes.found()
         nodes.advance(milliseconds: 50)
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         let queue = try #require(nodes.declareQueue())
         nodes.advance(milliseconds: 50)
         let client = ToyClient(queue, nodes)
@@ -36,9 +36,9 @@ import Topology
 
     private func run(_ scan: inout MessageScan, at node: UInt16 = 1) throws {
         while let request = scan.request {
-            nodes[node].queues.readPiece(request, of: queue.group, ticket: 1, now: nodes.now)
-            nodes.settle()
-            guard let answer = nodes.pieces.popLast() else { return }
+            nodes[node].queues.readScanChunk(request, of: queue.group, ticket: 1, now: nodes.now)
+            nodes.runUntilIdle()
+            guard let answer = nodes.scanChunks.popLast() else { return }
             try scan.receive(answer)
         }
     }
@@ -88,7 +88,7 @@ import Topology
 
     @Test func onlyAConfirmedLeaderAnswers() throws {
         var scan = try MessageScan(MessageSelection(), goal: .bodies, limit: 1)
-        #expect(throws: MessageScan.Obstacle.notLeader) { try run(&scan, at: 2) }
+        #expect(throws: MessageScan.Failure.notLeader) { try run(&scan, at: 2) }
         nodes.cut(NodeID(1))
         try? run(&scan)
         #expect(scan.page == nil)
@@ -98,7 +98,7 @@ import Topology
         let damaged = try page().messages[10].id
         for node in UInt16(1)...3 { nodes.damaged[NodeID(node)] = (queue.group, damaged.index) }
         var scan = try MessageScan(MessageSelection(), goal: .bodies, limit: 100)
-        #expect(throws: MessageScan.Obstacle.unreadable(damaged)) { try run(&scan) }
+        #expect(throws: MessageScan.Failure.unreadable(damaged)) { try run(&scan) }
         #expect(numbers(scan.page) == Array(0..<10))
         var selection = MessageSelection()
         selection.after = damaged.endOfEntry

@@ -19,7 +19,7 @@ import Topology
 
     private func outcome(_ command: TopologyCommand, at node: UInt16) -> TopologyOutcome? {
         let id = nodes[node].propose(command, now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         return nodes.applied[NodeID(node)]?.first { $0.request == id }?.outcome
     }
 
@@ -51,7 +51,7 @@ import Topology
         nodes.advance(milliseconds: 500)
         #expect(nodes[1].topology.featureLevel == .first)
         let id = nodes[1].propose(newer, now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         guard case .invalid = nodes.applied[NodeID(1)]?.first(where: { $0.request == id })?.outcome else {
             Issue.record("the command was applied")
             return

@@ -23,7 +23,7 @@ import Topology
     private func setPolicy(_ definition: TopologyArguments) {
         let policy = PolicyRecord(kind: .user, vhost: "v", name: "all", pattern: "", definition: definition)
         _ = nodes[1].propose(.putPolicy(policy), now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
     }
 
     private var rules: [QueueRules?] { queues.map { nodes[1].queues.machine(of: $0.group)?.rules } }

@@ -13,7 +13,7 @@ import Topology
     private let toy: ToyClient
 
     init() throws {
-        nodes = ToyNodes.withHost()
+        nodes = ToyNodes.withVirtualHost()
         queue = try nodes.queue()
         toy = ToyClient(queue, nodes)
         _ = toy.client.attach(toy.session, consumer: 1, options: ConsumerOptions(prefetch: 30))

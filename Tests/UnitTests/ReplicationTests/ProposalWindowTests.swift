@@ -6,7 +6,7 @@ import Topology
 
 @Suite struct ProposalWindowTests {
     @Test func oneSyncCoversMegabytesOfOneQueue() throws {
-        let nodes = ToyNodes.withHost()
+        let nodes = ToyNodes.withVirtualHost()
         let queue = try nodes.queue()
         let client = nodes.fill(queue, messages: 1)
         nodes.stalled = Set(ToyNodes.nodes)
@@ -32,7 +32,7 @@ import Topology
 
     @Test(arguments: [[1, 2, 3], [2, 3]] as [[UInt16]])
     func quietQueueBypassesBacklogOfBusyQueueDuringCongestion(slow: [UInt16]) throws {
-        let nodes = ToyNodes.withHost()
+        let nodes = ToyNodes.withVirtualHost()
         let (busy, quiet) = (try nodes.queue("busy"), try nodes.queue("quiet"))
         let (busyClient, quietClient) = (nodes.fill(busy, messages: 1), nodes.fill(quiet, messages: 1))
         try congest(nodes, slow: slow.map { NodeID($0) })
@@ -46,7 +46,7 @@ import Topology
     }
 
     @Test func countsIncludeThePublishesThatTheWindowHeldBack() throws {
-        let nodes = ToyNodes.withHost()
+        let nodes = ToyNodes.withVirtualHost()
         let queue = try nodes.queue()
         let toy = nodes.fill(queue, messages: 1)
         try congest(nodes)
@@ -66,7 +66,7 @@ import Topology
     @Test func entriesThatLeftTheCacheStillFillTheWindow() throws {
         var configuration = ShardConfiguration()
         configuration.cacheLimit = 8_000
-        let nodes = ToyNodes.withHost(configuration)
+        let nodes = ToyNodes.withVirtualHost(configuration)
         let queue = try nodes.queue()
         let client = nodes.fill(queue, messages: 1)
         try congest(nodes)
@@ -79,7 +79,7 @@ import Topology
     @Test(arguments: [1, 2, 3, 4] as [UInt64])
     func everyMessageArrivesWhileCongestionAndStallsAlternate(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
-        let nodes = ToyNodes.withHost()
+        let nodes = ToyNodes.withVirtualHost()
         let queues = [try nodes.queue("a"), try nodes.queue("b"), try nodes.queue("c", ledBy: 2)]
         let clients = queues.map { nodes.fill($0, messages: 1) }
         try congest(nodes)

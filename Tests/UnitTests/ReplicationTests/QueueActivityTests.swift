@@ -7,7 +7,7 @@ import Topology
 /// Monitoring samples active queues without reading the idle ones.
 @Suite struct QueueActivityTests {
     @Test func onlyQueuesThatWereUsedOrElectedAreSampled() throws {
-        let nodes = ToyNodes.withHost(ShardConfiguration())
+        let nodes = ToyNodes.withVirtualHost(ShardConfiguration())
         let idle = try nodes.queue("idle")
         let busy = try nodes.queue("busy")
         func sample() -> [GroupID: Int] {

@@ -15,7 +15,7 @@ import Topology
         nodes.found()
         nodes.advance(milliseconds: 50)
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         let queue = try #require(nodes.declareQueue())
         nodes.advance(milliseconds: 50)
         return (nodes, queue)
@@ -24,7 +24,7 @@ import Topology
     /// Opens an image on `node`. Returns nil if the node refuses.
     private func open(at node: UInt16, _ queue: QueueRecord, _ nodes: ToyNodes) -> (id: UInt64, count: Int)? {
         let id = nodes[node].queues.openImage(of: queue.group, now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         guard case .opened(_, let count, _)? = nodes.images[id] else { return nil }
         return (id, count)
     }
@@ -34,7 +34,7 @@ import Topology
         var position: Int? = 0
         while let from = position {
             let request = nodes[1].queues.readImage(id, of: queue.group, from: from, now: nodes.now)
-            nodes.settle()
+            nodes.runUntilIdle()
             guard case .part(let part)? = nodes.images[request] else {
                 Issue.record("no part from \(from) on")
                 return bodies
@@ -82,7 +82,7 @@ import Topology
             nodes.advance(milliseconds: 20)
         }
         let request = nodes[1].queues.readImage(image.id, of: queue.group, from: 0, now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         guard case .gone? = nodes.images[request] else {
             Issue.record("the image is still there")
             return

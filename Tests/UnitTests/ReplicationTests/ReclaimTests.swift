@@ -13,7 +13,7 @@ import Topology
         nodes.found()
         nodes.advance(milliseconds: 300)
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         let queue = try #require(nodes.declareQueue()?.group)
         func leader() -> NodeID? { nodes[2].leader(of: queue).node }
         nodes.advance(milliseconds: 50)
@@ -34,16 +34,16 @@ import Topology
     @Test func aLeadershipReturnsAfterAnElectionWithoutANodeFailure() throws {
         var configuration = ShardConfiguration()
         configuration.leaderReturnDelay = .milliseconds(100)
-        let nodes = ToyNodes.withHost(configuration)
+        let nodes = ToyNodes.withVirtualHost(configuration)
         let queue = try nodes.queue()
         nodes.advance(milliseconds: 300)
         nodes[1].nodeStalled(for: nodes[1].failureTimeout, now: nodes.now)
         nodes.advance(milliseconds: 50)
-        #expect(nodes.server(of: queue) == 1, "a pause that the peers have not noticed changes nothing")
+        #expect(nodes.servingLeader(of: queue) == 1, "a pause that the peers have not noticed changes nothing")
         nodes[1].nodeStalled(for: .seconds(5), now: nodes.now)
         nodes.advance(milliseconds: 200)
-        #expect([2, 3].contains(nodes.server(of: queue)))
+        #expect([2, 3].contains(nodes.servingLeader(of: queue)))
         nodes.advance(milliseconds: 1_500)
-        #expect(nodes.server(of: queue) == 1)
+        #expect(nodes.servingLeader(of: queue) == 1)
     }
 }

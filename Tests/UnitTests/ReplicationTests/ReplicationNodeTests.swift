@@ -33,7 +33,7 @@ import Testing
         configuration.liveness = ReplicationNodeTests.liveness
         configuration.log = LogConfiguration(segmentSize: 64 << 10, firstSegmentSize: 64 << 10)
         let logger = Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() })
-        let store = try OpenedStore(configuration: configuration, logger: logger)
+        let store = try OpenedDirectory(configuration: configuration, logger: logger)
         let node = try await loop.submit {
             let node = ReplicationNode(store: store, services: [QueueService.self], eventLoop: loop, logger: logger)
             try node.start()
@@ -50,7 +50,7 @@ import Testing
         #expect(await eventIterator.next() == .up(isBootstrapped: true))
 
         try await loop.flatSubmit { peer.value.stop() }.get()
-        let close = try await loop.flatSubmit { node.value.stop().map { node.value.storeCloser } }.get()
+        let close = try await loop.flatSubmit { node.value.stop().map { node.value.logCloser } }.get()
         try await NIOThreadPool.singleton.runIfActive(close)
         try await group.shutdownGracefully()
     }

@@ -16,7 +16,7 @@ import Testing
         var configuration = ShardConfiguration()
         configuration.cacheLimit = 100_000
         configuration.readAhead = 32_000
-        let nodes = ToyNodes.withHost(configuration)
+        let nodes = ToyNodes.withVirtualHost(configuration)
         let toy = ToyClient(try nodes.queue(), nodes)
         for number in 0..<Self.messages {
             var options = PublishOptions()

@@ -20,7 +20,7 @@ import Topology
 
     private func propose(_ name: String, at node: UInt16, _ nodes: ToyNodes) -> TopologyRequestID {
         let id = nodes[node].propose(.putVirtualHost(VirtualHostRecord(name: name)), now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         return id
     }
 
@@ -173,7 +173,7 @@ import Topology
         #expect(nodes[leader].queues.machine(of: queue.group)?.suspendedNodes == [NodeID(1)])
         nodes.stalled = [NodeID(2), NodeID(3)]
         nodes[leader].nodeUp(NodeID(1), Incarnation(1), now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         nodes[leader].nodeSuspected(NodeID(1), now: nodes.now)
         for node in [NodeID(2), NodeID(3)] { nodes.release(node) }
         nodes.advance(milliseconds: 100)
@@ -197,7 +197,7 @@ import Topology
         _ = propose("before", at: 1, nodes)
         nodes.cut = [NodeID(1)]
         for survivor: UInt16 in [2, 3] { nodes[survivor].nodeSuspected(NodeID(1), now: nodes.now) }
-        nodes.settle()
+        nodes.runUntilIdle()
         nodes.advance(milliseconds: 25)
         let leader = try #require([2, 3].first { nodes.topology(of: $0)?.isServing == true })
         _ = propose("after", at: 5 - leader, nodes)
@@ -222,7 +222,7 @@ import Topology
                 nodes[node].nodeUp(peer, Incarnation(1), now: nodes.now)
             }
         }
-        nodes.settle()
+        nodes.runUntilIdle()
         nodes.advance(milliseconds: 500)
         #expect(nodesWith("agreed", nodes) == [1, 2, 3])
         // The proposal was kept and sent again to the new leader: it is applied once, everywhere.
@@ -261,7 +261,7 @@ import Topology
         outbox.append(.raft, group: GroupID(99)) { RaftMessage.leaderGone(Term(1)).encode(into: &$0) }
         let payload = try #require(outbox.take().first)
         #expect(nodes[1].receive(payload, from: NodeID(2), now: nodes.now))
-        nodes.settle()
+        nodes.runUntilIdle()
         #expect(nodes[1].replicaGroups == [.topology])
     }
 
@@ -292,7 +292,7 @@ import Topology
         let nodes = makeCluster()
         let before = nodes.topology(of: 1)
         #expect(!nodes[1].receive(Bytes([99, 1, 2]), from: NodeID(2), now: nodes.now))
-        nodes.settle()
+        nodes.runUntilIdle()
         #expect(nodes.topology(of: 1) == before)
         #expect(
             nodes.events[NodeID(1)]?.contains {
@@ -313,7 +313,7 @@ import Topology
         nodes[1].sendToGateway(of: NodeID(2), loop: 0, Bytes([UInt8](repeating: 1, count: 600)))
         #expect(nodes[1].commandBudget(to: NodeID(2)) == 0)
         #expect(nodes[1].commandBudget(to: NodeID(3)) == 1_000)
-        nodes.settle()
+        nodes.runUntilIdle()
         #expect(nodes[1].commandBudget(to: NodeID(2)) == 1_000)
         nodes[1].setBackedUp(NodeID(2), true, now: nodes.now)
         #expect(nodes[1].commandBudget(to: NodeID(2)) == nil)
@@ -354,11 +354,11 @@ import Topology
         }
         let payload = try #require(outbox.take().first)
         #expect(nodes[1].receive(payload, from: NodeID(2), now: nodes.now))
-        nodes.settle()
+        nodes.runUntilIdle()
         #expect(nodes.topology(of: 1)?.term == Term(1) && nodes.topology(of: 1)?.role == .leader)
         // Once its heartbeats arrive, the peer is treated as a node that lost its disk.
         nodes[1].nodeUp(NodeID(2), stranger.incarnation, now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         #expect(nodes[1].topology.store(of: NodeID(2)) == stranger.store)
     }
 
@@ -380,7 +380,7 @@ import Topology
         let location = try #require(nodes[node].inspector.location(of: .topology, at: index))
         nodes[node].repair.scrubbed(
             ScrubReport(segment: location.segment, bytes: 1, entries: [location]), now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         return location
     }
 
@@ -407,7 +407,7 @@ import Topology
             group: GroupID(99), index: index, term: Term(1), segment: 1, offset: 0, length: 1, checksum: 0)
         let before = nodes.events[NodeID(2)]
         nodes[2].repair.scrubbed(ScrubReport(segment: 2, bytes: 1, entries: [location, stranger]), now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         #expect(nodes.events[NodeID(2)] == before && nodes[2].repair.totals == RepairTotals())
     }
 
@@ -420,7 +420,7 @@ import Topology
             DamagedRecord(.configuration, group: GroupID(99), segment: 1, offset: 5_200),
         ]
         nodes[3].repair.scrubbed(ScrubReport(segment: 1, bytes: 1, records: damaged), now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         let written = try #require(nodes.records[NodeID(3)]?.dropFirst(count))
         #expect(written.count == 2)
         guard case .groupCreated(.topology, let bytes)? = written.first,

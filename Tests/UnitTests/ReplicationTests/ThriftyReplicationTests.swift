@@ -25,6 +25,6 @@ import Testing
         }
         thrifty.quorumWasQuick()
         thrifty.quorumWasSlow(at: start, configuration)
-        #expect(thrifty.recipients(at: start + ShardConfiguration.spareDelay) == .quorum(turn: 10))
+        #expect(thrifty.recipients(at: start + ShardConfiguration.deferredAppendDelay) == .quorum(turn: 10))
     }
 }

@@ -43,7 +43,7 @@ final class ToyClient {
             for (node, message) in messages {
                 nodes[1].queues.send(message, group: client.group, to: node, now: nodes.now)
             }
-            nodes.settle()
+            nodes.runUntilIdle()
         } while !messages.isEmpty
     }
 

@@ -6,10 +6,10 @@ import Topology
 
 extension ToyNodes {
     /// A registered cluster with the virtual host `v`.
-    static func withHost(_ configuration: ShardConfiguration = ShardConfiguration()) -> ToyNodes {
+    static func withVirtualHost(_ configuration: ShardConfiguration = ShardConfiguration()) -> ToyNodes {
         let cluster = registered(configuration)
         _ = cluster[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: cluster.now)
-        cluster.settle()
+        cluster.runUntilIdle()
         return cluster
     }
 
@@ -40,7 +40,7 @@ extension ToyNodes {
     }
 
     /// Returns the node that leads and serves the queue.
-    func server(of queue: QueueRecord) -> UInt16? {
+    func servingLeader(of queue: QueueRecord) -> UInt16? {
         shards.first { !cut.contains($0.node) && $0.replicaState(of: queue.group)?.isServing == true }?.node.rawValue
     }
 

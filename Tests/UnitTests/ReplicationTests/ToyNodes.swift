@@ -11,7 +11,7 @@ import Topology
 /// at once and in order, unless the test delays it.
 final class ToyNodes {
     static let nodes = [NodeID(1), NodeID(2), NodeID(3)]
-    static let everywhere = QueuePlacement.quorum(members: nodes, preferredLeader: NodeID(1))
+    static let quorumOnAllNodes = QueuePlacement.quorum(members: nodes, preferredLeader: NodeID(1))
 
     /// A configuration with a very low snapshot threshold.
     static var snapshotsOften: ShardConfiguration {
@@ -44,7 +44,7 @@ final class ToyNodes {
     var applied: [NodeID: [TopologyApplied]] = [:]
     /// Replies to queue image requests, by request ID.
     private(set) var images: [UInt64: QueueImageAnswer] = [:]
-    var pieces: [PieceAnswer] = []
+    var scanChunks: [ScanChunkAnswer] = []
     /// Replies to metadata queries, by request ID.
     private(set) var metadataAnswers: [UInt64: Bool] = [:]
     /// Everything that was written.
@@ -53,7 +53,7 @@ final class ToyNodes {
     /// The segment that disks report for new entries. After a restart, all entries are in the first.
     var activeSegment: UInt32 = 1
     /// Whether disk reads wait for `readAll`.
-    var readsLate = false
+    var delaysReads = false
     /// The bytes that disks have read as whole entries, and as parts of entries.
     var bytesRead = (whole: 0, partial: 0)
     /// If set, partial reads return a corrupt byte at this offset of every entry.
@@ -138,7 +138,7 @@ final class ToyNodes {
 
     /// Crashes all nodes at once and restarts them from their disks. Disk reads wait for `readAll`.
     func restart() {
-        readsLate = true
+        delaysReads = true
         unsynced = [:]
         for node in ToyNodes.nodes { cut(node) }
         for node in ToyNodes.nodes {
@@ -193,15 +193,15 @@ final class ToyNodes {
 
     /// Completes the delayed disk reads. Later reads complete at once.
     func readAll() {
-        readsLate = false
+        delaysReads = false
         let reads = heldReads
         heldReads = []
         for read in reads { read() }
-        settle()
+        runUntilIdle()
     }
 
     /// Admits a new node with the next free ID and connects it to all others.
-    func enter() -> NodeID {
+    func addNode() -> NodeID {
         let node = NodeID(UInt16(shards.count) + 1)
         let shard = makeShard(node, ToyNodes.store(node), Incarnation(1))
         shards.append(shard)
@@ -209,12 +209,12 @@ final class ToyNodes {
         let record = NodeRecord(
             id: node, name: "", store: ToyNodes.store(node), peerAddress: "", clientAddress: "", managementAddress: "")
         _ = self[1].propose(.admitNode(record), now: now)
-        settle()
+        runUntilIdle()
         for other in shards where other.node != node {
             join(other, to: node)
             join(shard, to: other.node)
         }
-        settle()
+        runUntilIdle()
         return node
     }
 
@@ -226,7 +226,7 @@ final class ToyNodes {
         for shard in shards where shard.node != absent {
             for peer in ToyNodes.nodes where peer != shard.node && peer != absent { join(shard, to: peer) }
         }
-        settle()
+        runUntilIdle()
     }
 
     /// Declares a durable queue in an existing virtual host. By default it is on all nodes and led by node 1.
@@ -235,12 +235,12 @@ final class ToyNodes {
     @discardableResult
     func declareQueue(
         _ name: String = "q", vhost: String = "v", autoDelete: Bool = false, arguments: TopologyArguments = [:],
-        placement: QueuePlacement = ToyNodes.everywhere
+        placement: QueuePlacement = ToyNodes.quorumOnAllNodes
     ) -> QueueRecord? {
         let declaration = QueueDeclaration(
             vhost: vhost, name: name, durable: true, autoDelete: autoDelete, arguments: arguments, placement: placement)
         _ = self[1].propose(.declareQueue(declaration), now: now)
-        settle()
+        runUntilIdle()
         return self[1].topology.queue(name, vhost: vhost)
     }
 
@@ -265,7 +265,7 @@ final class ToyNodes {
                 shard.nodeSuspected(other, now: now)
             }
         }
-        settle()
+        runUntilIdle()
     }
 
     /// Reconnects a node to all others.
@@ -275,7 +275,7 @@ final class ToyNodes {
             join(self[peer.rawValue], to: node)
             join(self[node.rawValue], to: peer)
         }
-        settle()
+        runUntilIdle()
     }
 
     /// Cuts the link between two nodes, which both still reach the third.
@@ -285,7 +285,7 @@ final class ToyNodes {
             self[one.rawValue].peerLinkDown(other, now: now)
             self[one.rawValue].nodeSuspected(other, now: now)
         }
-        settle()
+        runUntilIdle()
     }
 
     /// Links two nodes and no others.
@@ -294,17 +294,17 @@ final class ToyNodes {
         cut.subtract([a, b])
         join(self[a.rawValue], to: b)
         join(self[b.rawValue], to: a)
-        settle()
+        runUntilIdle()
     }
 
     func deliverDelayed() {
         for payload in delayed { _ = self[delayedLink[1].rawValue].receive(payload, from: delayedLink[0], now: now) }
         (delayed, delayedLink) = ([], [])
-        settle()
+        runUntilIdle()
     }
 
     /// Carries out the shards' outputs until no shard has any left.
-    func settle() {
+    func runUntilIdle() {
         var isBusy = true
         while isBusy {
             isBusy = false
@@ -344,7 +344,7 @@ final class ToyNodes {
                 let failure = readable.isEmpty ? request.locations.first.map(EntryReadFailure.damaged) : nil
                 shard.entryLoader.readCompleted(request.id, failure.map { .failure($0) } ?? .success(entries), now: now)
             }
-            if readsLate { heldReads.append(read) } else { read() }
+            if delaysReads { heldReads.append(read) } else { read() }
         }
         records[shard.node, default: []] += output.records
         if !output.records.isEmpty {
@@ -363,7 +363,7 @@ final class ToyNodes {
         }
         for (group, leader, _, message) in queueOutput.leaderMessages { onLeaderMessage(message, group, leader) }
         for (request, answer) in queueOutput.images { images[request] = answer }
-        pieces += queueOutput.pieces.map(\.answer)
+        scanChunks += queueOutput.scanChunks.map(\.answer)
         for (request, isConfirmed) in output.metadataAnswers { metadataAnswers[request] = isConfirmed }
         for request in output.metadataSyncRequests { shard.metadataQueries.answer(request) }
         for work in output.snapshotWork { shard.snapshotJobs.finished(work.id, work.run(), now: now) }
@@ -388,7 +388,7 @@ final class ToyNodes {
     private func completeWrites(of shard: Shard) {
         guard !stalled.contains(shard.node), let completions = unsynced.removeValue(forKey: shard.node) else { return }
         // Each record counts as a frame.
-        shard.histories.noteDurable(frame: UInt64(records[shard.node]?.count ?? 0))
+        shard.startHistories.noteDurable(frame: UInt64(records[shard.node]?.count ?? 0))
         shard.logCompleted(completions, now: now)
     }
 
@@ -401,7 +401,7 @@ final class ToyNodes {
     func release(_ node: NodeID) {
         stalled.remove(node)
         completeWrites(of: shards[Int(node.rawValue) - 1])
-        settle()
+        runUntilIdle()
     }
 
     /// Lets time pass, a millisecond at a time.
@@ -409,7 +409,7 @@ final class ToyNodes {
         for _ in 0..<milliseconds {
             now = now + .milliseconds(1)
             for shard in shards where shard.nextDeadline <= now { shard.tick(now: now) }
-            settle()
+            runUntilIdle()
         }
     }
 

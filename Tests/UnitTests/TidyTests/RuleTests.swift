@@ -104,7 +104,7 @@ import Testing
 
     @Test func reportsToDoComments() {
         let text = "let a = 1\n// FIX" + "ME later"
-        #expect(Rules.promises(file("Sources/Machines/Raft/X.swift", text)).map(\.line) == [2])
+        #expect(Rules.toDoComments(file("Sources/Machines/Raft/X.swift", text)).map(\.line) == [2])
     }
 
     private var targets: LinkTargets {

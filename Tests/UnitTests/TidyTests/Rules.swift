@@ -93,11 +93,11 @@ enum Rules {
     }
 
     /// Written in two parts, so that this file passes its own rule.
-    private static let promises = ["TO" + "DO", "FIX" + "ME"]
+    private static let toDoComments = ["TO" + "DO", "FIX" + "ME"]
 
-    static func promises(_ file: SourceFile) -> [Finding] {
+    static func toDoComments(_ file: SourceFile) -> [Finding] {
         file.lines.enumerated().compactMap { number, line in
-            promises.first { line.contains($0) }.map {
+            toDoComments.first { line.contains($0) }.map {
                 Finding(path: file.path, line: number + 1, reason: "\($0): do it, or open an issue")
             }
         }

@@ -24,7 +24,7 @@ import Testing
     @Test func sourcesHaveNoForcedTriesOrCasts() throws { try check(["Sources"], Rules.force) }
     @Test func testHooksAreConditional() throws { try check(["Sources"], Rules.testHooks) }
     @Test func linesFitIn120Columns() throws { try check(["Sources", "Tests"], Rules.width) }
-    @Test func filesHaveNoToDoComments() throws { try check(["Sources", "Tests"], Rules.promises) }
+    @Test func filesHaveNoToDoComments() throws { try check(["Sources", "Tests"], Rules.toDoComments) }
 
     @Test func documentationLinksAreValid() throws {
         let pages = try Repository.this.pages()

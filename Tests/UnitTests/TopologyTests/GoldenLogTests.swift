@@ -84,7 +84,7 @@ import Topology
         guard !random.oneIn(4) else { return .endSpool(ids[0], isDelivered: true) }
         var backlogs = ids.map {
             SpoolAppend.Backlog(
-                spool: $0, offset: harness.topology.spools.length(of: $0), pieces: [0, Int(random.next(below: 3))])
+                spool: $0, offset: harness.topology.spools.length(of: $0), chunks: [0, Int(random.next(below: 3))])
         }
         return .appendToSpools(SpoolAppend(taking: &backlogs, of: ["a", "bb", "ccc"].map { Bytes($0) }))
     }

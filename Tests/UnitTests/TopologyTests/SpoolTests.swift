@@ -39,21 +39,21 @@ import Topology
     }
 
     /// Appends the chunks to 100 new spools.
-    private mutating func appendToNewSpools(_ pieces: [Bytes]) -> [SpoolID] {
+    private mutating func appendToNewSpools(_ chunks: [Bytes]) -> [SpoolID] {
         let ids = (2...101).map {
             SpoolID(queue: id.queue, writer: id.writer, incarnation: id.incarnation, loop: 0, number: $0)
         }
-        var backlogs = ids.map { SpoolAppend.Backlog(spool: $0, offset: 0, pieces: Array(pieces.indices)) }
-        while case let append = SpoolAppend(taking: &backlogs, of: pieces), !append.isEmpty {
+        var backlogs = ids.map { SpoolAppend.Backlog(spool: $0, offset: 0, chunks: Array(chunks.indices)) }
+        while case let append = SpoolAppend(taking: &backlogs, of: chunks), !append.isEmpty {
             for _ in 0..<2 { harness.apply(.appendToSpools(append)) }
         }
         return ids
     }
 
     @Test mutating func spoolsShareIdenticalChunks() throws {
-        let pieces = (0..<200).map { Bytes([UInt8](repeating: $0, count: 10_000)) }
-        let whole = Bytes(pieces.flatMap { $0.toArray() })
-        let ids = appendToNewSpools(pieces)
+        let chunks = (0..<200).map { Bytes([UInt8](repeating: $0, count: 10_000)) }
+        let whole = Bytes(chunks.flatMap { $0.toArray() })
+        let ids = appendToNewSpools(chunks)
         for topology in [harness.topology, try harness.restored()] {
             #expect(topology.spools.size < whole.count * 5 / 4 && topology.spools.contents(of: id) == Bytes("ab"))
             #expect(topology.stateHash() == harness.topology.stateHash())
@@ -66,11 +66,11 @@ import Topology
 
     /// Writers rely on the length, because a command's outcome is lost if the command arrives in a snapshot.
     @Test mutating func lengthCountsOnlyStoredChunks() {
-        let count = Spools.byteLimit / Spools.pieceLimit
-        let ids = appendToNewSpools((0..<count).map { Bytes([UInt8](repeating: UInt8($0), count: Spools.pieceLimit)) })
+        let count = Spools.byteLimit / Spools.chunkLimit
+        let ids = appendToNewSpools((0..<count).map { Bytes([UInt8](repeating: UInt8($0), count: Spools.chunkLimit)) })
         let spools = harness.topology.spools
         #expect(spools.size <= Spools.byteLimit)
-        #expect((count * 9 / 10..<count).contains(spools.length(of: ids[0]) / Spools.pieceLimit))
+        #expect((count * 9 / 10..<count).contains(spools.length(of: ids[0]) / Spools.chunkLimit))
         #expect(spools.contents(of: ids[0]).count == spools.length(of: ids[0]))
     }
 
@@ -81,11 +81,11 @@ import Topology
     }
 
     @Test mutating func spoolsAreBounded() {
-        let chunk = Bytes([UInt8](repeating: 1, count: Spools.pieceLimit))
-        let pieces = Spools.byteLimit / chunk.count
-        let accepted = (0..<pieces).count {
+        let chunk = Bytes([UInt8](repeating: 1, count: Spools.chunkLimit))
+        let chunks = Spools.byteLimit / chunk.count
+        let accepted = (0..<chunks).count {
             harness.apply(.appendToSpool(id, offset: UInt32(2 + $0 * chunk.count), chunk)) == .done
         }
-        #expect(accepted == pieces - 1)
+        #expect(accepted == chunks - 1)
     }
 }

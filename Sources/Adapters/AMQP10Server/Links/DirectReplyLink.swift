@@ -41,7 +41,7 @@ final class DirectReplyLink: BufferedLink {
             hasDropped = true
             return
         }
-        session.channel.earlierTraffic[.classic].toAutoAckConsumers &+= 1
+        session.channel.otherTraffic[.classic].toAutoAckConsumers &+= 1
     }
 
     override func didEnd() {

@@ -79,7 +79,7 @@ final class Inbound {
             guard !host.gateway.configuration.mqtt.disconnectsUnauthorized else { throw MQTTError(error) }
             return refuse(packet, error.isUnavailable ? .unspecifiedError : .notAuthorized, error.text)
         }
-        if meetsAlarm(route, targets), connection.waitsForAlarm() { return false }
+        if hitsAlarm(route, targets), connection.waitsForAlarm() { return false }
         let isUnroutable = targets.isEmpty && route.queueCount == 0
         // A message may go to the store although no subscriber is known. It must still not miss a newly bound queue.
         let lacksReceiver = !targets.hasSubscribers && route.queueCount == 0
@@ -122,8 +122,8 @@ final class Inbound {
         return route
     }
 
-    private func meetsAlarm(_ route: PooledPublisher.Route, _ targets: MessageTargets) -> Bool {
-        connection.gatewayConnection.meetsAlarm(
+    private func hitsAlarm(_ route: PooledPublisher.Route, _ targets: MessageTargets) -> Bool {
+        connection.gatewayConnection.hitsAlarm(
             at: route.queues + [targets.needsStore ? host.store.group : nil].compactMap(\.self))
     }
 

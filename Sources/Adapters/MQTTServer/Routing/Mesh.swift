@@ -187,7 +187,7 @@ final class Mesh {
     }
 
     private func grantLease(to peer: MeshPeer, request: UInt64) {
-        guard isResponsive(peer), peer.isSynchronized, !peer.isOwedReport else { return }
+        guard isResponsive(peer), peer.isSynchronized, !peer.hasUnreportedGap else { return }
         peer.lease.grant(now: gateway.node.instant)
         transmit(.leaseGrant, to: peer, number: request)
     }

@@ -79,7 +79,7 @@ final class MeshPeer {
     var isAwaited: Bool { !unacknowledged.isEmpty || !isSynchronized || isSuspended }
     var hasReliableMessages: Bool { openHasReliableMessages || unacknowledged.contains { $0.hasReliableMessages } }
     /// Whether the peer has missed messages, and has not yet acknowledged the report of that gap.
-    var isOwedReport: Bool { hasMissed || lastGapReport >= unacknowledged.first?.number ?? sent.number + 1 }
+    var hasUnreportedGap: Bool { hasMissed || lastGapReport >= unacknowledged.first?.number ?? sent.number + 1 }
 
     /// How far the incoming stream may be acknowledged.
     var processed: MeshHeader.Position {

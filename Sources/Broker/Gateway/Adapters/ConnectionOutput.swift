@@ -167,7 +167,7 @@ package final class ConnectionOutput {
     private func checkBacklog() {
         isBackedUp =
             !socket.isWritable
-            && (socket.waitingBytes >= gateway.configuration.backlogLimit || gateway.clientBudget.isTight)
+            && (socket.waitingBytes >= gateway.configuration.backlogLimit || gateway.clientBudget.isUnderPressure)
     }
 
     private func settleAutoAcks() {
@@ -175,7 +175,7 @@ package final class ConnectionOutput {
         var settling: [Subscription] = []
         swap(&settling, &autoAcks)
         for subscription in settling {
-            subscription.settleWritten()
+            subscription.settleAutoAcked()
             subscription.credit?.update()
         }
         settling.removeAll(keepingCapacity: true)
@@ -223,7 +223,7 @@ package final class ConnectionOutput {
         if connection.phase != .disconnected {
             own = socket.ownBytes + waitingForCredit + connection.heldInput.bytes
             waiting = socket.waitingBytes
-            socket.setNarrow(!socket.isEmpty || budget.isTight)
+            socket.setReducedHighWater(!socket.isEmpty || budget.isUnderPressure)
         }
         let accepted = Int(truncatingIfNeeded: sentBytes) - waiting
         let old = charge.bytes
@@ -239,7 +239,7 @@ package final class ConnectionOutput {
 
     /// Returns whether the client has read nothing for too long during a memory alarm that unread output prolongs.
     func hasOutputExpired(now: Instant) -> Bool {
-        charge.isStalled(now: now) && gateway.clientMemory.isShort && gateway.clientBudget.isTight
+        charge.isStalled(now: now) && gateway.clientMemory.hasMemoryAlarm && gateway.clientBudget.isUnderPressure
     }
 
     // MARK: Unread stream records
@@ -269,7 +269,7 @@ package final class ConnectionOutput {
     func haveRecordsExpired(now: Instant) -> Bool {
         guard hasUnreadRecords else { return false }
         countRecords()
-        return gateway.clientMemory.isShort && records.isStalled(now: now)
+        return gateway.clientMemory.hasMemoryAlarm && records.isStalled(now: now)
     }
 
     private func countRecords() {
@@ -287,7 +287,7 @@ package final class ConnectionOutput {
     /// Returns whether the client has read nothing for too long while the node needs the memory of its replies.
     func haveRepliesExpired(now: Instant) -> Bool {
         if hasUnreadReplies { countReplies() }
-        let isBlocking = replies.isBehind || (replies.reported > 0 && gateway.clientMemory.isShort)
+        let isBlocking = replies.isBehind || (replies.reported > 0 && gateway.clientMemory.hasMemoryAlarm)
         return isBlocking && now - replies.lastProgress > UnreadReplies.timeout
     }
 

@@ -51,7 +51,7 @@ package final class GatewayChannel {
     package var replyNames: [String] = []
     var traced = TracedMessages()
     /// The traffic that is not counted by the publisher or by a current subscription.
-    package var earlierTraffic = MessageTraffic()
+    package var otherTraffic = MessageTraffic()
     /// Set by the first call of `end`. `hasEnded` is set later if a commit is still in progress.
     private(set) var hasLostClient = false
     private(set) var hasEnded = false
@@ -86,7 +86,7 @@ package final class GatewayChannel {
 
     /// Returns a refusal if an operation that began at `since` has timed out. Back-pressure on a publish has no time
     /// limit, and a commit times out only when it makes no progress.
-    package func stall(since: Instant, now: Instant) -> Refusal? {
+    package func timeoutRefusal(since: Instant, now: Instant) -> Refusal? {
         if publisher.isWaiting && transaction == nil { return nil }
         guard now - max(since, publisher.lastProgress) > gateway.configuration.operationTimeout else { return nil }
         return .unavailable("the queue has no leader, or the leader did not respond in time")
@@ -106,7 +106,7 @@ package final class GatewayChannel {
         for (queue, session, number) in held {
             switch settlement {
             case .settle:
-                earlierTraffic[queue].acknowledged += 1
+                otherTraffic[queue].acknowledged += 1
                 session.settle(0, number...number)
             case .requeue(let reason): session.requeue(0, number...number, reason)
             case .postpone(let reason, let time): session.postpone(0, number...number, reason, until: time)
@@ -178,7 +178,7 @@ package final class GatewayChannel {
 
     /// The message counts since the channel was opened.
     var traffic: MessageTraffic {
-        var traffic = earlierTraffic
+        var traffic = otherTraffic
         traffic.received = publisher.publishedCount
         if publisher.mode == .confirming {
             traffic.receivedToConfirm = publisher.ledger.next - 1

@@ -204,7 +204,7 @@ package final class GatewayConnection {
 
     /// Returns whether one of a message's queues has a replica on a node with an alarm. If so, the alarm applies to all
     /// later publishes of this connection.
-    package func meetsAlarm(at queues: @autoclosure () -> [GroupID]) -> Bool {
+    package func hitsAlarm(at queues: @autoclosure () -> [GroupID]) -> Bool {
         guard !gateway.alarms.active.scoped.isEmpty,
             let queue = queues().first(where: { unlessExempt(gateway.queueAlarms.scoped(of: $0).reason) != nil })
         else { return false }

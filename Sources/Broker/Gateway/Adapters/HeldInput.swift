@@ -13,7 +13,7 @@ package final class HeldInput {
     private unowned(unsafe) let connection: GatewayConnection
     private(set) var bytes = 0
     /// The bytes that the connection has published to overfull queues; see ``Congestion``.
-    var overdraft = 0
+    var bytesOverBudget = 0
     private var holdsReading = false
     private var waiters: [(size: Int, isOver: () -> Bool, resume: () -> Void)] = []
 
@@ -26,8 +26,8 @@ package final class HeldInput {
         invariant(bytes >= 0, "an adapter releases only input that it has counted")
         connection.output.noteGrowth(count)
         let gateway = connection.gateway
-        let isShort = isWaiting && (gateway.clientMemory.isShort || gateway.clientBudget.isTight)
-        let isFull = bytes > min(gateway.configuration.deferredLimit, isShort ? HeldInput.lowMemoryLimit : .max)
+        let hasMemoryAlarm = isWaiting && (gateway.clientMemory.hasMemoryAlarm || gateway.clientBudget.isUnderPressure)
+        let isFull = bytes > min(gateway.configuration.deferredLimit, hasMemoryAlarm ? HeldInput.lowMemoryLimit : .max)
         guard isFull != holdsReading else { return }
         holdsReading = isFull
         if isFull { connection.holdReading() } else { connection.releaseReading() }
@@ -68,7 +68,7 @@ package final class HeldInput {
             return limit.map { Int64(gateway.usage.total(Usage(.connections, of: owner))) > $0 / 2 } ?? false
         }
         return isLimited || gateway.connectionCount.isAbove(gateway.configuration.connectionLimit / 2)
-            || gateway.clientBudget.isTight || connection.ownsExclusiveQueues
+            || gateway.clientBudget.isUnderPressure || connection.ownsExclusiveQueues
             || connection.channels.values.contains { $0.subscriptions.holdsDeliveries || $0.streams != nil }
     }
 

@@ -18,7 +18,7 @@ final class PendingCommit {
         for channel in channels { channel.commit = self }
     }
 
-    private var hasStalled: Bool { channels.contains { $0.stall(since: since, now: gateway.now) != nil } }
+    private var hasStalled: Bool { channels.contains { $0.timeoutRefusal(since: since, now: gateway.now) != nil } }
 
     /// Returns whether the channels must stay open for this commit although their client is gone.
     func outlivesClient() -> Bool {

@@ -92,7 +92,9 @@ package final class SerialInput {
     }
 
     /// Returns a refusal if the pending operation has timed out.
-    package func stall(now: Instant) -> Refusal? { pausedSince.flatMap { channel?.stall(since: $0, now: now) } }
+    package func timeoutRefusal(now: Instant) -> Refusal? {
+        pausedSince.flatMap { channel?.timeoutRefusal(since: $0, now: now) }
+    }
 
     /// Passes the buffered input and `new` to `parse`. A call from within `parse` does nothing.
     ///

@@ -92,10 +92,10 @@ final class SocketQueue {
     private func writeSlice(
         _ head: UnsafeRawBufferPointer, _ body: UnsafeRawBufferPointer, _ range: Range<Int>
     ) -> Range<Int> {
-        let slice = range.prefix(gateway.clientBudget.isTight ? SocketQueue.reducedSize : SocketQueue.sliceSize)
+        let slice = range.prefix(gateway.clientBudget.isUnderPressure ? SocketQueue.reducedSize : SocketQueue.sliceSize)
         transport.write(head, followedBy: UnsafeRawBufferPointer(rebasing: body[slice]))
         gateway.flushing.sliceAllowance -= slice.count
-        if !isReduced && slice != range && transport.waitingBytes > 0 { setNarrow(true) }
+        if !isReduced && slice != range && transport.waitingBytes > 0 { setReducedHighWater(true) }
         return slice.upperBound..<range.upperBound
     }
 
@@ -124,7 +124,7 @@ final class SocketQueue {
     }
 
     /// Lowers the transport's high-water mark, or restores the configured one.
-    func setNarrow(_ isReduced: Bool) {
+    func setReducedHighWater(_ isReduced: Bool) {
         guard isReduced != self.isReduced else { return }
         self.isReduced = isReduced
         transport.setHighWater(isReduced ? SocketQueue.reducedSize : gateway.configuration.outputHighWater)

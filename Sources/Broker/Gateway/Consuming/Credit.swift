@@ -77,7 +77,7 @@ package final class Credit {
     @inline(__always)
     private func isGateClosed() -> Bool {
         guard let gate, !gate.isOpen else { return false }
-        gate.stall(self)
+        gate.resumeWhenOpen(self)
         return true
     }
 
@@ -98,7 +98,7 @@ package final class Credit {
         while let subscription, remaining > 0, !isGateClosed(), let next = waiting.popFirst() {
             output.waitingForCredit -= next.message.count
             waitingSince = nil
-            subscription.hand(firstNumber: next.number, next.history, MessageBodies(next.message))
+            subscription.passToSubscriber(firstNumber: next.number, next.history, MessageBodies(next.message))
         }
         subscription?.feed?.wake()
         update()
@@ -117,7 +117,9 @@ package final class Credit {
     private func keep(_ number: UInt64, _ history: DeliveryRecord, _ message: UnsafeRawBufferPointer) {
         guard let subscription else { return }
         let limit = subscription.channel.gateway.configuration.backlogLimit
-        if output.waitingForCredit >= limit || subscription.channel.gateway.clientBudget.isTight { setOverfull(true) }
+        if output.waitingForCredit >= limit || subscription.channel.gateway.clientBudget.isUnderPressure {
+            setOverfull(true)
+        }
         // Each subscription of the connection could otherwise add a large message before its pause takes effect.
         guard output.waitingForCredit < 4 * limit || subscription.feed != nil else {
             return subscription.requeue(number...number, .unused)

@@ -19,7 +19,7 @@ package final class DeliveryGate {
         }
     }
 
-    func stall(_ credit: Credit) {
+    func resumeWhenOpen(_ credit: Credit) {
         guard !credit.isStalled else { return }
         credit.isStalled = true
         stalled.append(credit)

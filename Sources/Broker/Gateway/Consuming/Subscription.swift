@@ -55,7 +55,7 @@ package final class Subscription: QueueConsumer {
     private(set) var deliveredCount: UInt64 = 0
     private var redeliveredCount: UInt64 = 0
     var acknowledgedCount: UInt64 = 0
-    var pace = ConsumerPace()
+    var pace = ConsumerRate()
     var positionOffset: UInt64?
     /// Auto-acknowledged deliveries that are in the output and not settled.
     private var unsettledAutoAcks: ClosedRange<UInt64>?
@@ -102,11 +102,11 @@ package final class Subscription: QueueConsumer {
 
     func deliver(firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies) {
         if state == .attaching { activate() }
-        hand(firstNumber: firstNumber, history, bodies)
+        passToSubscriber(firstNumber: firstNumber, history, bodies)
         credit?.noteReceived(through: firstNumber + UInt64(bodies.endIndex) - 1)
     }
 
-    func hand(firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies) {
+    func passToSubscriber(firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies) {
         guard state == .active, let subscriber else {
             for number in firstNumber..<firstNumber + UInt64(bodies.endIndex) { requeue(number...number, .unused) }
             return
@@ -138,7 +138,7 @@ package final class Subscription: QueueConsumer {
         deliveredCount &+= 1
         if options.usesCredit { credit?.spend() }
         if isRedelivered { redeliveredCount &+= 1 }
-        if envelope.hasHeaders || channel.gateway.tracing.isCopying {
+        if envelope.hasHeaders || channel.gateway.tracing.isFirehoseOn {
             channel.noteDelivery(envelope, from: queue, tag: isAutoAck ? nil : tag, redelivered: isRedelivered)
         }
         return tag
@@ -154,7 +154,7 @@ package final class Subscription: QueueConsumer {
         if let open = unsettledAutoAcks, open.upperBound + 1 == number {
             unsettledAutoAcks = open.lowerBound...number
         } else {
-            settleWritten()
+            settleAutoAcked()
             unsettledAutoAcks = number...number
             throttle.unreadSince = channel.gateway.deliveryTime
             output.autoAcks.append(self)
@@ -164,7 +164,7 @@ package final class Subscription: QueueConsumer {
 
     /// Settles the auto-acknowledged deliveries, which the socket has accepted. Once the socket is gone they stay
     /// unsettled, and the end of the channel requeues them.
-    func settleWritten() {
+    func settleAutoAcked() {
         guard let numbers = unsettledAutoAcks, !output.hasLostSocket else { return }
         unsettledAutoAcks = nil
         session?.settle(consumer, numbers)
@@ -178,7 +178,7 @@ package final class Subscription: QueueConsumer {
     var blocksQueue: Bool { awaitsSocket && timeout != nil && session?.handle.workQueue?.mayBlock == true }
 
     /// Requeues auto-acknowledged deliveries that the socket has not accepted in time. Returns whether it did.
-    func expireWritten() -> Bool {
+    func expireAutoAcked() -> Bool {
         guard let numbers = unsettledAutoAcks, let timeout,
             UInt64(channel.gateway.deliveryTime &- throttle.unreadSince) * GatewayLoop.deliveryTimeUnit >= timeout
         else { return false }

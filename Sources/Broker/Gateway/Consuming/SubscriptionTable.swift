@@ -175,7 +175,7 @@ package final class SubscriptionTable {
         guard self[slot: subscription.slot] === subscription else { return }
         invariant(subscription.outstanding == 0, "no unsettled delivery refers to a freed slot")
         slots[Int(subscription.slot)] = nil
-        subscription.count(into: &channel.earlierTraffic)
+        subscription.count(into: &channel.otherTraffic)
         freeSlots.append(subscription.slot)
     }
 
@@ -317,7 +317,7 @@ package final class SubscriptionTable {
         invariant(subscription.state != .getting, "a get has no consumer to detach")
         remove(subscription)
         channel.announce("consumer.deleted", subscription.snapshot)
-        subscription.settleWritten()
+        subscription.settleAutoAcked()
         subscription.requeueWithheld()
         subscription.session?.detach(subscription.consumer) {}
         if subscription.outstanding == 0 { free(subscription) }
@@ -371,7 +371,7 @@ package final class SubscriptionTable {
         for case let subscription? in slots {
             if subscription.blocksQueue {
                 isActive = true
-                if subscription.expireWritten() { timedOut(subscription) }
+                if subscription.expireAutoAcked() { timedOut(subscription) }
                 guard !channel.hasEnded else { return false }
             }
             subscription.requeueWithheld(now: now)

@@ -29,11 +29,11 @@ final class BacklogFetcher {
     private var isRunning = false
 
     func add(_ source: DeadLetterSource) {
-        guard !source.isAtFetcher else { return }
-        source.isAtFetcher = true
+        guard !source.isListedInFetcher else { return }
+        source.isListedInFetcher = true
         let topology = source.handle.gateway.node.topology
         if source.routes?.changedIn != topology.generation {
-            source.routes = DeadLetterRoutes(of: source.handle.group, in: topology)
+            source.routes = DeadLetterRouteTracker(of: source.handle.group, in: topology)
         }
         sources.append(source)
     }
@@ -45,9 +45,9 @@ final class BacklogFetcher {
         defer { isRunning = false }
         for source in sources {
             source.reportBacklog()
-            source.isAtFetcher = !source.backlog.isEmpty
+            source.isListedInFetcher = !source.backlog.isEmpty
         }
-        sources.removeAll { !$0.isAtFetcher }
+        sources.removeAll { !$0.isListedInFetcher }
         let now = publisher.gateway.now
         var claimed = sources.compactMap(\.fetch).filter { now - $0.startedAt < BacklogFetcher.timeout }.map(\.target)
         let limit = BacklogFetcher.batchLimit - publisher.drainingOutboxCount
@@ -66,11 +66,11 @@ final class BacklogFetcher {
     ) -> (target: GroupID?, numbers: [UInt64])? {
         let topology = publisher.gateway.node.topology
         let waiting = source.backlog.waiting
-        let letters = source.backlog.numbers
+        let deadLetters = source.backlog.numbers
         let hasDeletedTarget = waiting.keys.contains { topology.queue(group: $0) == nil }
         let isOutdated = hasDeletedTarget || source.backlog.scan.routedIn < (source.routes?.changedIn ?? 0)
         source.backlog.scan.advance(
-            over: letters, targets: waiting.keys, isOutdated: isOutdated, generation: topology.generation,
+            over: deadLetters, targets: waiting.keys, isOutdated: isOutdated, generation: topology.generation,
             now: publisher.gateway.now)
         var due = waiting.filter { target, numbers in
             !claimed.contains(target) && topology.queue(group: target) != nil

@@ -6,7 +6,7 @@ import Primitives
 /// that the scan has not reached. Other queues do not wait for the scan.
 struct BacklogScan {
     /// The queues that may have gained a route.
-    enum Gain: Hashable {
+    enum RouteGain: Hashable {
         case queue(GroupID)
         case anyQueue
     }
@@ -28,13 +28,13 @@ struct BacklogScan {
     private var pauseEnd = Instant.zero
 
     /// The route gains from before the current scan started, and those since then.
-    private var current: Set<Gain> = []
-    private var upcoming: Set<Gain> = []
+    private var current: Set<RouteGain> = []
+    private var upcoming: Set<RouteGain> = []
     /// The route gains that recurred during the last scan. They are not postponed again, or a queue whose bindings keep
     /// changing would never get a dead letter.
-    private var overdue: Set<Gain> = []
+    private var overdue: Set<RouteGain> = []
 
-    mutating func note(_ gain: Gain) { upcoming.insert(gain) }
+    mutating func note(_ gain: RouteGain) { upcoming.insert(gain) }
 
     mutating func pass(_ number: UInt64) { remaining.remove(number) }
 
@@ -42,7 +42,7 @@ struct BacklogScan {
         allows(number, .queue(target)) && allows(number, .anyQueue)
     }
 
-    private func allows(_ number: UInt64, _ gain: Gain) -> Bool {
+    private func allows(_ number: UInt64, _ gain: RouteGain) -> Bool {
         guard current.contains(gain) else { return !upcoming.contains(gain) }
         return number <= remaining.lowest && (overdue.contains(gain) || !upcoming.contains(gain))
     }
@@ -53,7 +53,7 @@ struct BacklogScan {
     ///   - targets: the queues that dead letters are waiting for.
     ///   - isOutdated: the route of a dead letter may have changed.
     mutating func advance(
-        over letters: RangeSet<UInt64>, targets: some Sequence<GroupID>, isOutdated: Bool, generation: UInt64,
+        over deadLetters: RangeSet<UInt64>, targets: some Sequence<GroupID>, isOutdated: Bool, generation: UInt64,
         now: Instant
     ) {
         guard remaining.isEmpty else { return }
@@ -68,7 +68,7 @@ struct BacklogScan {
         guard isOutdated || !upcoming.isEmpty || routedIn != generation && now >= refresh, now >= earliestStart,
             now >= pauseEnd || targets.contains(where: { !allows(.max, to: $0) })
         else { return }
-        remaining = letters
+        remaining = deadLetters
         routedIn = generation
         current = upcoming
         upcoming = []

@@ -27,7 +27,7 @@ struct DeadLetterBacklog {
     /// The routing keys of the unroutable dead letters; nil if there are more than `keyLimit`.
     private(set) var unroutableKeys: Set<Bytes>? = []
     /// Whether a dead letter was larger than its target's `max-length-bytes`.
-    var hasOversizedLetter = false
+    var hasOversizedDeadLetter = false
 
     var isEmpty: Bool { count == 0 }
 
@@ -36,14 +36,14 @@ struct DeadLetterBacklog {
         waiting.min { ($0.value.lowest, $0.key) < ($1.value.lowest, $1.key) }?.key ?? lastBlockingQueue
     }
 
-    mutating func insert(_ number: UInt64, _ letter: UnsettledDeadLetter) {
-        scan.routedIn = min(scan.routedIn, letter.routedIn)
-        for queue in letter.storedIn { stored[queue, default: RangeSet()].insert(number) }
+    mutating func insert(_ number: UInt64, _ deadLetter: UnsettledDeadLetter) {
+        scan.routedIn = min(scan.routedIn, deadLetter.routedIn)
+        for queue in deadLetter.storedIn { stored[queue, default: RangeSet()].insert(number) }
         guard !numbers.contains(number) else { return }
         numbers.insert(number)
         count += 1
-        bodyBytes += letter.bodyLength
-        if letter.message.count > DeadLetterBacklog.smallSize { largeSizes[number] = letter.message.count }
+        bodyBytes += deadLetter.bodyLength
+        if deadLetter.message.count > DeadLetterBacklog.smallSize { largeSizes[number] = deadLetter.message.count }
     }
 
     /// Removes a dead letter that was settled, or that its queue has recalled.
@@ -63,8 +63,8 @@ struct DeadLetterBacklog {
         for queue in storingQueues(of: number) { stored.remove(number, at: queue) }
     }
 
-    mutating func wait(_ number: UInt64, for target: GroupID, _ letter: UnsettledDeadLetter) {
-        insert(number, letter)
+    mutating func wait(_ number: UInt64, for target: GroupID, _ deadLetter: UnsettledDeadLetter) {
+        insert(number, deadLetter)
         waiting[target, default: RangeSet()].insert(number)
         lastBlockingQueue = target
     }
@@ -93,11 +93,11 @@ struct DeadLetterBacklog {
         number <= waiting[target]?.lowest ?? .max && scan.allows(number, to: target)
     }
 
-    /// Returns the longest prefix of `letters` that fits into one fetch.
-    func batch(of letters: RangeSet<UInt64>, limit: Int = .max) -> [UInt64] {
+    /// Returns the longest prefix of `deadLetters` that fits into one fetch.
+    func batch(of deadLetters: RangeSet<UInt64>, limit: Int = .max) -> [UInt64] {
         var batch: [UInt64] = []
         var bytes = 0
-        for number in letters.ranges.joined() {
+        for number in deadLetters.ranges.joined() {
             bytes += largeSizes[number] ?? DeadLetterBacklog.smallSize
             guard batch.isEmpty || batch.count < limit && bytes <= DeadLetterBacklog.fetchBytes else { break }
             batch.append(number)

@@ -11,7 +11,7 @@ import Topology
 /// While the queue is full or unresponsive, its dead letters wait in the backlogs of their sources.
 final class DeadLetterOutbox {
     private struct Item {
-        let letter: DeadLetterID
+        let deadLetter: DeadLetterID
         /// The dead letter's trace name; nil if it was routed before.
         var trace: String?
         /// The item's contribution to `fetchedBytes`.
@@ -76,13 +76,13 @@ final class DeadLetterOutbox {
     }
 
     /// Adds a dead letter. The publisher gets exactly one answer for it, unless its source ends.
-    func add(_ letter: DeadLetterID, size: Int, isFetched: Bool, trace: String?) {
-        guard isOpen(to: letter.source), !isFetched || fetchedBytes < DeadLetterBacklog.fetchBytes else {
-            return publisher.postpone(letter, for: group)
+    func add(_ deadLetter: DeadLetterID, size: Int, isFetched: Bool, trace: String?) {
+        guard isOpen(to: deadLetter.source), !isFetched || fetchedBytes < DeadLetterBacklog.fetchBytes else {
+            return publisher.postpone(deadLetter, for: group)
         }
         let weight = isFetched ? max(size, DeadLetterBacklog.smallSize) : 0
         fetchedBytes += weight
-        waiting.append(Item(letter: letter, trace: trace, weight: weight))
+        waiting.append(Item(deadLetter: deadLetter, trace: trace, weight: weight))
         send()
     }
 
@@ -92,14 +92,14 @@ final class DeadLetterOutbox {
         isStalled = true
         halt()
         // Sent dead letters cannot be withdrawn. If memory allows, mark them blocked so they delay no other target.
-        let size = (0..<inFlight.count).reduce(0) { $0 + (inFlight[$1].letter.unsettled?.message.count ?? 0) }
+        let size = (0..<inFlight.count).reduce(0) { $0 + (inFlight[$1].deadLetter.unsettled?.message.count ?? 0) }
         let others = publisher.stalledBytes - stalledBytes
         guard others == 0 || others + size <= DeadLetterOutbox.stalledLimit else { return }
         stalledBytes = max(stalledBytes, size, 1)
-        for index in 0..<inFlight.count where inFlight[index].letter.unsettled != nil {
-            let letter = inFlight[index].letter
-            letter.source.block(letter.number)
-            letter.source.backlog.lastBlockingQueue = group
+        for index in 0..<inFlight.count where inFlight[index].deadLetter.unsettled != nil {
+            let deadLetter = inFlight[index].deadLetter
+            deadLetter.source.block(deadLetter.number)
+            deadLetter.source.backlog.lastBlockingQueue = group
         }
     }
 
@@ -118,7 +118,7 @@ final class DeadLetterOutbox {
     }
 
     private func send(_ item: Item, to target: PublishTarget) {
-        guard let letter = item.letter.unsettled, let routed = letter.routed else {
+        guard let deadLetter = item.deadLetter.unsettled, let routed = deadLetter.routed else {
             fetchedBytes -= item.weight
             return
         }
@@ -128,15 +128,15 @@ final class DeadLetterOutbox {
         if let id = routed.publishingID {
             // With `isDeadLetter`, the target would trim its deduplication state for this publisher.
             (options.publishingID, options.isDeadLetter) = (id, false)
-        } else if var number = letter.identity {
-            if gateway.planted(.renumbersLetters) { number &+= item.letter.source.session.number << 20 }
-            options.publishingID = PublishingID(publisher: item.letter.source.publisherID, number: number)
-            floor = item.letter.source.floor.latest
+        } else if var number = deadLetter.identity {
+            if gateway.planted(.renumbersLetters) { number &+= item.deadLetter.source.session.number << 20 }
+            options.publishingID = PublishingID(publisher: item.deadLetter.source.publisherID, number: number)
+            floor = item.deadLetter.source.floor.latest
         }
         // A message from the delay queue must not replace a newer job with the same key.
         let checksKey = !routed.isDeadLetter && !gateway.node.topology.replacesJobs(in: group)
         let size = routed.bodyLength
-        let isSent = routed.withParts(of: letter.message) { head, body in
+        let isSent = routed.withParts(of: deadLetter.message) { head, body in
             target.publish(head, body, options, checksKey: checksKey, floor: floor, trace: item.trace) {
                 [self] outcome in
                 answered(item, size: size, isStored: outcome == .stored)
@@ -144,7 +144,7 @@ final class DeadLetterOutbox {
         }
         guard isSent else {
             fetchedBytes -= item.weight
-            return refused(item.letter, size: size)
+            return refused(item.deadLetter, size: size)
         }
         if inFlight.isEmpty { lastUse = gateway.now }
         inFlight.append(item)
@@ -152,7 +152,8 @@ final class DeadLetterOutbox {
 
     private func answered(_ item: Item, size: Int, isStored: Bool) {
         precondition(!inFlight.isEmpty, "each letter in flight is answered once")
-        invariant(inFlight.first?.letter.number == item.letter.number, "dead letters are answered in the order sent")
+        invariant(
+            inFlight.first?.deadLetter.number == item.deadLetter.number, "dead letters are answered in the order sent")
         invariant(fetchedBytes >= item.weight, "a fetched dead letter is counted until it is answered")
         inFlight.popFirst()
         fetchedBytes -= item.weight
@@ -160,11 +161,11 @@ final class DeadLetterOutbox {
         if isStored || gateway.planted(.settlesRefusedLetters) {
             window = min(window + 1, DeadLetterOutbox.windowLimit)
             backoff = DeadLetterOutbox.backoff.lowerBound
-            publisher.stored(item.letter, by: group)
+            publisher.stored(item.deadLetter, by: group)
         } else if canEverFit(size) {
-            refused(item.letter, size: size)
+            refused(item.deadLetter, size: size)
         } else {
-            publisher.rejected(item.letter, by: group)
+            publisher.rejected(item.deadLetter, by: group)
         }
         if inFlight.isEmpty {
             isHalted = false
@@ -177,10 +178,10 @@ final class DeadLetterOutbox {
         }
     }
 
-    private func refused(_ letter: DeadLetterID, size: Int) {
+    private func refused(_ deadLetter: DeadLetterID, size: Int) {
         if !isHalted { backOff(size: size) }
         window = 1
-        publisher.postpone(letter, for: group)
+        publisher.postpone(deadLetter, for: group)
         halt()
     }
 
@@ -189,7 +190,7 @@ final class DeadLetterOutbox {
         isHalted = !inFlight.isEmpty
         while let item = waiting.popFirst() {
             fetchedBytes -= item.weight
-            publisher.postpone(item.letter, for: group)
+            publisher.postpone(item.deadLetter, for: group)
         }
     }
 

@@ -71,14 +71,14 @@ final class DeadLetterPublisher {
         source.lastUse = gateway.now
         source.adaptPrefetch(to: bodies.map(\.count).max() ?? 0)
         for (offset, body) in bodies.enumerated() { source.add(body, number: first + UInt64(offset), history) }
-        regulate(source)
+        updatePause(source)
         enlist(source)
     }
 
     private func isCurrent(_ source: DeadLetterSource) -> Bool { sources[source.handle.group] === source }
 
-    func regulate(_ source: DeadLetterSource) {
-        source.regulate(isNodeFull: bytes >= DeadLetterPublisher.byteLimit)
+    func updatePause(_ source: DeadLetterSource) {
+        source.updatePause(isNodeFull: bytes >= DeadLetterPublisher.byteLimit)
     }
 
     // MARK: Routing
@@ -104,10 +104,10 @@ final class DeadLetterPublisher {
                 continue
             }
             allowance -= 1
-            let letter = DeadLetterID(source: source, number: number)
+            let deadLetter = DeadLetterID(source: source, number: number)
             let wasFetching = source.fetch != nil
-            publish(letter, isSynced: isSynced)
-            answered(letter)
+            publish(deadLetter, isSynced: isSynced)
+            answered(deadLetter)
             if wasFetching && source.fetch == nil { hasEndedFetch = true }
         }
         isRouting = false
@@ -131,9 +131,9 @@ final class DeadLetterPublisher {
         guard let known = id.unsettled else { return }
         // The local metadata may not contain the queue yet.
         guard let record = gateway.node.topology.queue(group: source.handle.group) else { return noteUnknownRoute(id) }
-        let letter: OutgoingDeadLetter
-        do throws(OutgoingDeadLetter.Obstacle) {
-            letter = try OutgoingDeadLetter(known, of: record, on: gateway)
+        let deadLetter: OutgoingDeadLetter
+        do throws(OutgoingDeadLetter.Failure) {
+            deadLetter = try OutgoingDeadLetter(known, of: record, on: gateway)
         } catch {
             switch error {
             case .noExchange: return end(source)
@@ -141,7 +141,7 @@ final class DeadLetterPublisher {
             case .nameTooLong: return noteIncomplete(id)
             }
         }
-        let (routing, keys) = (letter.route, letter.keys)
+        let (routing, keys) = (deadLetter.route, deadLetter.keys)
         let isUnsent = known.storedIn.isEmpty && known.pending.isEmpty
         let isFetched = source.backlog.numbers.contains(id.number)
         if isFetched && bridgedBytes >= DeadLetterPublisher.byteLimit
@@ -150,12 +150,14 @@ final class DeadLetterPublisher {
             return noteUnknownRoute(id)
         }
         if isUnsent {
-            let knowsNames = !letter.usesDefaultExchange || keys.count == 1 || routing.queues.count >= Set(keys).count
-            let knowsRoutes = record.isTransient || knowsNames && (letter.usesDefaultExchange || gateway.lease.isHeld)
+            let knowsNames =
+                !deadLetter.usesDefaultExchange || keys.count == 1 || routing.queues.count >= Set(keys).count
+            let knowsRoutes =
+                record.isTransient || knowsNames && (deadLetter.usesDefaultExchange || gateway.lease.isHeld)
             guard isSynced || knowsRoutes && routing.hasKnownTarget && source.awaitingSync.isEmpty else {
                 return publishAfterSync(id)
             }
-            if routing.queues.isEmpty && letter.needsTarget {
+            if routing.queues.isEmpty && deadLetter.needsTarget {
                 noteIncomplete(id)
                 source.backlog.noteUnroutable(id.number, keys: keys)
                 return
@@ -163,29 +165,29 @@ final class DeadLetterPublisher {
         }
         let isFirstRoute = isUnsent && source.backlog.targets(of: id.number).isEmpty
         source.noteRouted(id.number, isIncomplete: false)
-        if routing.isAccountedFor { source.letters[id.number]?.isAccountedFor = true }
+        if routing.isAccountedFor { source.deadLetters[id.number]?.isAccountedFor = true }
         if let cycleQueue = routing.cycleQueue, isFirstRoute {
-            gateway.statistics.deadLetters.circled += 1
+            gateway.statistics.deadLetters.droppedInCycle += 1
             logCycle(from: record.name, to: cycleQueue, vhost: record.vhost)
         }
-        let trace = letter.trace.flatMap { isFirstRoute && source.isNew($0, id.number) ? $0 : nil }
+        let trace = deadLetter.trace.flatMap { isFirstRoute && source.isNew($0, id.number) ? $0 : nil }
         if let trace {
             note(.deadLettered, of: trace, at: record)
             if routing.queues.isEmpty { note(.unrouted, of: trace, at: record) }
         }
-        source.letters[id.number]?.routed = letter.routed
+        source.deadLetters[id.number]?.routed = deadLetter.routed
         for queue in routing.queues where !known.storedIn.contains(queue) && !known.pending.contains(queue) {
             if queue == DeadLetterPublisher.bridge {
-                let message = letter.routed.withParts(of: known.message) { $0.message(body: $1) }
+                let message = deadLetter.routed.withParts(of: known.message) { $0.message(body: $1) }
                 publishToBridge(
-                    id, message, in: record.vhost, isFetched: isFetched, keys: letter.needsTarget ? keys : nil)
+                    id, message, in: record.vhost, isFetched: isFetched, keys: deadLetter.needsTarget ? keys : nil)
                 continue
             }
             if gateway.planted(.buriesEarly) {
-                letter.routed.withParts(of: known.message) { _ = targets.target(queue, gateway).publish($0, $1) }
+                deadLetter.routed.withParts(of: known.message) { _ = targets.target(queue, gateway).publish($0, $1) }
                 continue
             }
-            source.letters[id.number]?.expectAnswer(of: queue)
+            source.deadLetters[id.number]?.expectAnswer(of: queue)
             if isNext(id.number, of: source, for: queue) {
                 outbox(for: queue).add(id, size: known.message.count, isFetched: isFetched, trace: trace)
             } else {
@@ -201,7 +203,7 @@ final class DeadLetterPublisher {
         let source = id.source
         let generation = gateway.node.topology.generation
         let size = isFetched ? message.count : 0
-        source.letters[id.number]?.expectAnswer(of: DeadLetterPublisher.bridge)
+        source.deadLetters[id.number]?.expectAnswer(of: DeadLetterPublisher.bridge)
         source.bridgedBytes += size
         bridgedBytes += size
         gateway.publishToBridge(message, in: vhost, from: nil) { [self] outcome in
@@ -213,11 +215,12 @@ final class DeadLetterPublisher {
             case .stored, .refused: return stored(id, by: DeadLetterPublisher.bridge)
             case .unroutable:
                 // The dead letter's target queues may have been deleted since it was routed.
-                guard let keys, let letter = id.unsettled, letter.storedIn.isEmpty, letter.pending.count == 1,
-                    !letter.isIncomplete, source.backlog.targets(of: id.number).isEmpty
+                guard let keys, let deadLetter = id.unsettled, deadLetter.storedIn.isEmpty,
+                    deadLetter.pending.count == 1,
+                    !deadLetter.isIncomplete, source.backlog.targets(of: id.number).isEmpty
                 else { break }
                 if generation == gateway.node.topology.generation {
-                    source.letters[id.number]?.isIncomplete = true
+                    source.deadLetters[id.number]?.isIncomplete = true
                     source.backlog.noteUnroutable(id.number, keys: keys)
                 } else {
                     publishAfterSync(id)
@@ -252,10 +255,10 @@ final class DeadLetterPublisher {
     }
 
     /// Routes a dead letter again after a metadata check, because the local metadata may lack a route.
-    private func publishAfterSync(_ letter: DeadLetterID) {
-        let source = letter.source
-        source.letters[letter.number]?.open += 1
-        source.awaitingSync.append(letter.number)
+    private func publishAfterSync(_ deadLetter: DeadLetterID) {
+        let source = deadLetter.source
+        source.deadLetters[deadLetter.number]?.open += 1
+        source.awaitingSync.append(deadLetter.number)
         if source.awaitingSync.count == 1 { syncMetadata(of: source) }
     }
 
@@ -268,9 +271,9 @@ final class DeadLetterPublisher {
                 if isKnown {
                     source.synced.append(number)
                 } else {
-                    let letter = DeadLetterID(source: source, number: number)
-                    noteUnknownRoute(letter)
-                    answered(letter)
+                    let deadLetter = DeadLetterID(source: source, number: number)
+                    noteUnknownRoute(deadLetter)
+                    answered(deadLetter)
                 }
             }
             source.awaitingSync.removeFirst(asked.count)
@@ -280,8 +283,8 @@ final class DeadLetterPublisher {
     }
 
     /// Leaves an unreadable dead letter in its queue, because a node with a newer release may be able to read it.
-    private func keepUnreadable(_ letter: DeadLetterID, in queue: QueueRecord) {
-        noteIncomplete(letter)
+    private func keepUnreadable(_ deadLetter: DeadLetterID, in queue: QueueRecord) {
+        noteIncomplete(deadLetter)
         guard gateway.now >= nextUnreadableWarning else { return }
         nextUnreadableWarning = gateway.now + DeadLetterPublisher.warningInterval
         gateway.logger.error(
@@ -306,62 +309,64 @@ final class DeadLetterPublisher {
     // MARK: Answers
 
     /// Records a target's answer, or the end of routing. After the last answer, the dead letter is settled or blocked.
-    private func answered(_ letter: DeadLetterID, by queue: GroupID? = nil) {
-        let source = letter.source
-        guard var known = letter.unsettled else { return }
+    private func answered(_ deadLetter: DeadLetterID, by queue: GroupID? = nil) {
+        let source = deadLetter.source
+        guard var known = deadLetter.unsettled else { return }
         precondition(known.open > 0, "a letter gets one answer from each of its queues")
         invariant(
             queue.map { known.pending.contains($0) } ?? true, "only a target that was sent the dead letter answers")
         invariant(known.open >= known.pending.count, "a dead letter is not settled while a target has yet to answer")
         known.open -= 1
         known.pending.removeAll { $0 == queue }
-        source.letters[letter.number] = known
+        source.deadLetters[deadLetter.number] = known
         guard known.open == 0 else { return }
-        guard !known.isIncomplete, source.backlog.targets(of: letter.number).isEmpty else {
-            return source.block(letter.number)
+        guard !known.isIncomplete, source.backlog.targets(of: deadLetter.number).isEmpty else {
+            return source.block(deadLetter.number)
         }
         if !known.storedIn.isEmpty {
             if known.routed?.isDeadLetter ?? true { gateway.statistics.deadLetters.deadLettered += 1 }
         } else if !known.isAccountedFor {
             gateway.statistics.deadLetters.unroutableDeadLetters += 1
         }
-        known.routed?.storeInHistories(known.message, gateway.notices)
-        source.settled(letter.number)
-        regulate(source)
+        known.routed?.storeInHistoryQueues(known.message, gateway.internalPublisher)
+        source.settled(deadLetter.number)
+        updatePause(source)
         source.handle.client.settle(
-            source.session, consumer: DeadLetterSource.consumer, letter.number...letter.number)
+            source.session, consumer: DeadLetterSource.consumer, deadLetter.number...deadLetter.number)
         source.handle.markDirty()
     }
 
-    func stored(_ letter: DeadLetterID, by queue: GroupID) {
-        letter.source.letters[letter.number]?.storedIn.append(queue)
-        if letter.source.backlog.lastBlockingQueue == queue { letter.source.backlog.lastBlockingQueue = nil }
-        answered(letter, by: queue)
+    func stored(_ deadLetter: DeadLetterID, by queue: GroupID) {
+        deadLetter.source.deadLetters[deadLetter.number]?.storedIn.append(queue)
+        if deadLetter.source.backlog.lastBlockingQueue == queue { deadLetter.source.backlog.lastBlockingQueue = nil }
+        answered(deadLetter, by: queue)
     }
 
     /// Blocks a dead letter that `queue` cannot take now. It is fetched again when that queue's outbox has room.
-    func postpone(_ letter: DeadLetterID, for queue: GroupID) {
-        guard let known = letter.unsettled else { return }
+    func postpone(_ deadLetter: DeadLetterID, for queue: GroupID) {
+        guard let known = deadLetter.unsettled else { return }
         // Its bytes stay counted until its other targets have answered, or their outboxes would be unbounded.
-        letter.source.backlog.wait(letter.number, for: queue, known)
-        fetcher.add(letter.source)
-        answered(letter, by: queue)
+        deadLetter.source.backlog.wait(deadLetter.number, for: queue, known)
+        fetcher.add(deadLetter.source)
+        answered(deadLetter, by: queue)
     }
 
     /// Blocks a dead letter that `queue` cannot take until the topology changes.
-    func rejected(_ letter: DeadLetterID, by queue: GroupID) {
-        letter.source.letters[letter.number]?.isIncomplete = true
-        letter.source.backlog.lastBlockingQueue = queue
-        letter.source.backlog.hasOversizedLetter = true
-        answered(letter, by: queue)
+    func rejected(_ deadLetter: DeadLetterID, by queue: GroupID) {
+        deadLetter.source.deadLetters[deadLetter.number]?.isIncomplete = true
+        deadLetter.source.backlog.lastBlockingQueue = queue
+        deadLetter.source.backlog.hasOversizedDeadLetter = true
+        answered(deadLetter, by: queue)
     }
 
-    private func noteIncomplete(_ letter: DeadLetterID) { letter.source.noteRouted(letter.number, isIncomplete: true) }
+    private func noteIncomplete(_ deadLetter: DeadLetterID) {
+        deadLetter.source.noteRouted(deadLetter.number, isIncomplete: true)
+    }
 
     /// The dead letter may match any queue, so later dead letters wait until the next scan has routed it.
-    private func noteUnknownRoute(_ letter: DeadLetterID) {
-        noteIncomplete(letter)
-        letter.source.backlog.scan.note(.anyQueue)
+    private func noteUnknownRoute(_ deadLetter: DeadLetterID) {
+        noteIncomplete(deadLetter)
+        deadLetter.source.backlog.scan.note(.anyQueue)
     }
 
     // MARK: Time
@@ -379,9 +384,9 @@ final class DeadLetterPublisher {
         lastSweep = now
         outboxes = outboxes.filter { !$0.value.isIdle(now) }
         for source in sources.values.sorted(by: { $0.handle.group < $1.handle.group }) where isCurrent(source) {
-            regulate(source)
+            updatePause(source)
             source.floor.readIfDue(from: source.handle, in: source.session)
-            let isEmpty = source.letters.isEmpty && source.backlog.isEmpty
+            let isEmpty = source.deadLetters.isEmpty && source.backlog.isEmpty
             if isEmpty && now - source.lastUse >= PublishTargets.idleLimit { end(source) }
         }
         targets.endIdle(now: now)

@@ -15,8 +15,8 @@ final class DeadLetterSource {
     let handle: QueueHandle
     let session: SessionID
     /// The dead letters in memory, by number. A blocked one is here only while it is being routed or sent.
-    var letters: [UInt64: UnsettledDeadLetter] = [:]
-    /// The size of the `letters` that have `usesWindow` set.
+    var deadLetters: [UInt64: UnsettledDeadLetter] = [:]
+    /// The size of the `deadLetters` that have `usesWindow` set.
     private(set) var bytes = 0 { didSet { publisher.bytes += bytes - oldValue } }
     /// The size of the fetched dead letters that the topic bridge has not answered. No fetch starts until it is 0.
     var bridgedBytes = 0
@@ -38,7 +38,7 @@ final class DeadLetterSource {
 
     var backlog = DeadLetterBacklog()
     /// Kept up to date only while the `BacklogFetcher` lists this source.
-    var routes: DeadLetterRoutes?
+    var routes: DeadLetterRouteTracker?
     /// The backlog as last reported to the queue.
     private var reported = BlockedDeadLetters()
     private(set) var fetch: BacklogFetch?
@@ -47,7 +47,7 @@ final class DeadLetterSource {
     /// The delivery number for the next copy.
     private var nextCopy: UInt64 = 1
     /// Whether the `BacklogFetcher` lists this source. `lastTurn` is the target of the source's last fetch.
-    var isAtFetcher = false
+    var isListedInFetcher = false
     var lastTurn = GroupID.topology
     /// For each consumer, the offset that converts the numbers of its next delivery to `UnsettledDeadLetter.identity`.
     private var identityOffsets: [UInt32: UInt64] = [:]
@@ -75,9 +75,9 @@ final class DeadLetterSource {
     func add(_ message: Bytes, number: UInt64, _ history: DeliveryRecord) {
         lastReceived = number
         guard recalledEarly.remove(number) == nil else { return }
-        let letter = UnsettledDeadLetter(
+        let deadLetter = UnsettledDeadLetter(
             message, history, identity: identityOffsets[DeadLetterSource.consumer].map { number &+ $0 })
-        let known = letters.updateValue(letter, forKey: number)
+        let known = deadLetters.updateValue(deadLetter, forKey: number)
         precondition(known == nil, "the queue client lets each delivery through once")
         bytes += message.count
         unrouted.append(number)
@@ -97,7 +97,7 @@ final class DeadLetterSource {
     /// Pauses or resumes the deliveries. The prefetch alone cannot bound memory, because dead letters are assigned
     /// before their size is known here.
     /// - Parameter isNodeFull: all sources together hold too much. A source that holds nothing is not paused.
-    func regulate(isNodeFull: Bool) {
+    func updatePause(isNodeFull: Bool) {
         let limit = isPaused ? DeadLetterSource.pauseBytes / 2 : DeadLetterSource.pauseBytes
         let isFull = bytes >= limit || isNodeFull && bytes > 0
         guard isFull != isPaused, handle.gateway.node.topology.isEnabled(.pausedDeliveries) else { return }
@@ -107,29 +107,29 @@ final class DeadLetterSource {
     }
 
     func settled(_ number: UInt64) {
-        guard let letter = letters[number] else { return }
-        backlog.remove(number, bodyLength: letter.bodyLength)
+        guard let deadLetter = deadLetters[number] else { return }
+        backlog.remove(number, bodyLength: deadLetter.bodyLength)
         floor.noteSettled()
         releaseWindow(of: number)
         forget(number)
     }
 
     private func releaseWindow(of number: UInt64) {
-        guard let letter = letters[number], letter.usesWindow else { return }
-        letters[number]?.usesWindow = false
-        bytes -= letter.message.count
+        guard let deadLetter = deadLetters[number], deadLetter.usesWindow else { return }
+        deadLetters[number]?.usesWindow = false
+        bytes -= deadLetter.message.count
     }
 
     private func forget(_ number: UInt64) {
-        letters[number] = nil
-        precondition(bytes >= 0 && (bytes == 0 || !letters.isEmpty), "the bytes are those of the letters")
-        if letters.isEmpty && letters.capacity > 64 { letters = [:] }
+        deadLetters[number] = nil
+        precondition(bytes >= 0 && (bytes == 0 || !deadLetters.isEmpty), "the bytes are those of the letters")
+        if deadLetters.isEmpty && deadLetters.capacity > 64 { deadLetters = [:] }
         if !traces.isEmpty { traces = traces.filter { $0.value != number } }
     }
 
     /// Forgets all dead letters. Their queue still has them.
     func removeAll() {
-        letters = [:]
+        deadLetters = [:]
         bytes = 0
         backlog = DeadLetterBacklog()
         reported = BlockedDeadLetters()
@@ -145,13 +145,13 @@ final class DeadLetterSource {
 
     /// Adds a dead letter to the backlog, and drops it from memory unless it is being routed or sent.
     func block(_ number: UInt64) {
-        guard let letter = letters[number] else { return }
-        backlog.insert(number, letter)
+        guard let deadLetter = deadLetters[number] else { return }
+        backlog.insert(number, deadLetter)
         publisher.fetcher.add(self)
         guard canReread else { return }
         releaseWindow(of: number)
-        if letter.open == 0 { forget(number) }
-        publisher.regulate(self)
+        if deadLetter.open == 0 { forget(number) }
+        publisher.updatePause(self)
     }
 
     /// Reports a changed backlog to the queue, so that blocked dead letters do not use up the prefetch.
@@ -172,7 +172,7 @@ final class DeadLetterSource {
         invariant(self.fetch == nil && !numbers.isEmpty, "a source has one fetch at a time, which is not empty")
         var fetch = BacklogFetch(target: target, startedAt: handle.gateway.now, numbers: Set(numbers))
         var absent = RangeSet<UInt64>()
-        for number in numbers where letters[number] == nil { absent.insert(number) }
+        for number in numbers where deadLetters[number] == nil { absent.insert(number) }
         for range in absent.ranges {
             fetch.sequence = handle.client.reread(
                 session, consumer: DeadLetterSource.consumer, ClosedRange(range), numberedFrom: nextCopy)
@@ -189,11 +189,11 @@ final class DeadLetterSource {
         for (offset, body) in bodies.enumerated() {
             let copy = first + UInt64(offset)
             guard let number = fetch?.originals[copy] else { continue }
-            var letter = UnsettledDeadLetter(body, history, identity: identityOffsets[0].map { copy &+ $0 })
-            letter.open = 0
-            letter.usesWindow = false
-            letter.storedIn = backlog.storingQueues(of: number)
-            fetch?.copies[number] = letter
+            var deadLetter = UnsettledDeadLetter(body, history, identity: identityOffsets[0].map { copy &+ $0 })
+            deadLetter.open = 0
+            deadLetter.usesWindow = false
+            deadLetter.storedIn = backlog.storingQueues(of: number)
+            fetch?.copies[number] = deadLetter
         }
     }
 
@@ -201,13 +201,13 @@ final class DeadLetterSource {
         guard let fetched = fetch else { return }
         fetch = BacklogFetch(target: fetched.target, startedAt: fetched.startedAt, numbers: [])
         for number in fetched.numbers.sorted() {
-            guard var letter = letters[number] ?? fetched.copies[number] else {
+            guard var deadLetter = deadLetters[number] ?? fetched.copies[number] else {
                 // The copy was lost in a leader change. The dead letter keeps its position and is fetched again.
                 nextFetch = handle.gateway.now + .milliseconds(1)
                 continue
             }
-            letter.open += 1
-            letters[number] = letter
+            deadLetter.open += 1
+            deadLetters[number] = deadLetter
             fetch?.numbers.insert(number)
             unrouted.append(number)
         }
@@ -219,8 +219,8 @@ final class DeadLetterSource {
     ///
     /// - Parameter isIncomplete: the dead letter must wait for a topology change.
     func noteRouted(_ number: UInt64, isIncomplete: Bool) {
-        letters[number]?.isIncomplete = isIncomplete
-        letters[number]?.routedIn = handle.gateway.node.topology.generation
+        deadLetters[number]?.isIncomplete = isIncomplete
+        deadLetters[number]?.routedIn = handle.gateway.node.topology.generation
         backlog.clearRoute(of: number)
         guard fetch?.sequence == nil else { return }
         fetch?.numbers.remove(number)
@@ -234,7 +234,7 @@ struct DeadLetterID {
     let number: UInt64
 
     /// Nil when the dead letter is not in memory.
-    var unsettled: UnsettledDeadLetter? { source.letters[number] }
+    var unsettled: UnsettledDeadLetter? { source.deadLetters[number] }
 }
 
 extension DeadLetterSource: QueueSessionDelegate {
@@ -254,7 +254,7 @@ extension DeadLetterSource: QueueSessionDelegate {
 
     func recalled(_ numbers: ClosedRange<UInt64>) {
         if numbers.lowerBound > lastReceived { recalledEarly.insert(numbers.lowerBound) }
-        let inMemory = numbers.count <= letters.count ? Array(numbers) : letters.keys.filter(numbers.contains)
+        let inMemory = numbers.count <= deadLetters.count ? Array(numbers) : deadLetters.keys.filter(numbers.contains)
         let blocked = backlog.numbers.intersection(RangeSet(Range(numbers))).ranges.joined()
         for number in inMemory + blocked {
             backlog.clearRoute(of: number)

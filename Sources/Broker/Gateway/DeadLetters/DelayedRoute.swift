@@ -72,8 +72,8 @@ package struct DelayedRoute {
     }
 
     /// The current targets of the exchanges that do not have the message yet.
-    func remainder(in topology: Topology, route: (String, [RouteDecision]) -> Routing?) -> LetterRoute {
-        var rest = LetterRoute()
+    func remainder(in topology: Topology, route: (String, [RouteDecision]) -> Routing?) -> DeadLetterTargets {
+        var rest = DeadLetterTargets()
         var (visited, queues, reachesBridge) = (Set<Bytes>(), Set<GroupID>(), false)
         let kept = decisions.filter {
             guard case .queue(let group) = $0.destination, temporary.contains(group.rawValue) else { return true }

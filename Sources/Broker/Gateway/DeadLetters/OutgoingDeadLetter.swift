@@ -6,7 +6,7 @@ import Topology
 
 /// A dead letter, or a due message of the delay queue, converted and routed by the current topology.
 struct OutgoingDeadLetter {
-    enum Obstacle: Error {
+    enum Failure: Error {
         /// The queue no longer has a dead-letter exchange.
         case noExchange
         case unreadable
@@ -15,23 +15,23 @@ struct OutgoingDeadLetter {
     }
 
     let keys: [Bytes]
-    private(set) var route = LetterRoute()
+    private(set) var route = DeadLetterTargets()
     let routed: RoutedDeadLetter
     private(set) var usesDefaultExchange = false
     /// Whether the dead letter stays in its queue while it has no target.
     private(set) var needsTarget = false
     private(set) var trace: String?
 
-    init(_ letter: UnsettledDeadLetter, of queue: QueueRecord, on gateway: GatewayLoop) throws(Obstacle) {
-        self = try letter.message.withUnsafeBytes { buffer throws(Obstacle) in
+    init(_ deadLetter: UnsettledDeadLetter, of queue: QueueRecord, on gateway: GatewayLoop) throws(Failure) {
+        self = try deadLetter.message.withUnsafeBytes { buffer throws(Failure) in
             guard let envelope = try? MessageView(buffer) else { throw .unreadable }
             if queue.isDelayQueue { return try OutgoingDeadLetter(due: envelope, in: queue.vhost, gateway) }
-            return try OutgoingDeadLetter(dead: envelope, letter.history, in: queue, gateway)
+            return try OutgoingDeadLetter(dead: envelope, deadLetter.history, in: queue, gateway)
         }
     }
 
     private init(dead envelope: MessageView, _ history: DeliveryRecord, in queue: QueueRecord, _ gateway: GatewayLoop)
-        throws(Obstacle)
+        throws(Failure)
     {
         let topology = gateway.node.topology
         let arguments = gateway.effectiveArguments(of: queue)
@@ -39,37 +39,39 @@ struct OutgoingDeadLetter {
         let override = arguments["dead-letter-routing-key"]?.key
         let isMarked = topology.isEnabled(.deathCounts)
         guard let reason = history.death,
-            let letter = try? DeadLetter(
+            let deadLetter = try? DeadLetter(
                 envelope, queue: queue.name, reason: reason, history: queue.hasClassicRules ? nil : history,
                 time: gateway.node.wallTime.milliseconds / 1_000, isMarked: isMarked)
         else { throw .unreadable }
-        let keys = letter.routingKeys(override: override)
+        let keys = deadLetter.routingKeys(override: override)
         guard exchange.utf8.count <= 255, keys[0].count <= 255 else { throw .nameTooLong }
         let routing = gateway.routeInternally(to: exchange, in: queue.vhost, key: keys[0], otherKeys: Array(keys[1...]))
         {
-            letter.routingProperties(of: envelope)
+            deadLetter.routingProperties(of: envelope)
         }
-        let furtherKeys = topology.isEnabled(.deadLettersBeforeDeletion) ? letter.extraKeys(override: override) : nil
+        let furtherKeys =
+            topology.isEnabled(.deadLettersBeforeDeletion) ? deadLetter.extraKeys(override: override) : nil
         var head = EnvelopeHead()
         Bytes(exchange).withUnsafeBytes { exchange in
             keys[0].withUnsafeBytes { key in
                 head.begin(
-                    exchange: exchange, routingKey: key, deaths: isMarked ? letter.ownDeaths : 0,
+                    exchange: exchange, routingKey: key, deaths: isMarked ? deadLetter.ownDeaths : 0,
                     furtherKeys: furtherKeys, format: envelope.format)
             }
         }
-        letter.encodedProperties(from: envelope).withUnsafeBytes { head.finish(properties: $0) }
+        deadLetter.encodedProperties(from: envelope).withUnsafeBytes { head.finish(properties: $0) }
         self.keys = keys
         routed = RoutedDeadLetter(
             head: head.withUnsafeBytes { Bytes(copying: $0) }, addressEnd: head.addressEnd,
-            bodyLength: envelope.body.count, priority: letter.properties.priority, histories: routing?.histories ?? [])
-        if let routing { route = LetterRoute(routing, of: letter, in: topology) }
+            bodyLength: envelope.body.count, priority: deadLetter.properties.priority,
+            historyQueues: routing?.historyQueues ?? [])
+        if let routing { route = DeadLetterTargets(routing, of: deadLetter, in: topology) }
         usesDefaultExchange = exchange.isEmpty
         needsTarget = arguments["dead-letter-strategy"] == .string("at-least-once")
         trace = envelope.trace
     }
 
-    private init(due envelope: MessageView, in vhost: String, _ gateway: GatewayLoop) throws(Obstacle) {
+    private init(due envelope: MessageView, in vhost: String, _ gateway: GatewayLoop) throws(Failure) {
         guard let scan = try? PropertyScan(envelope.properties), let properties = envelope.decodedProperties,
             let delayed = DelayedRoute(in: properties)
         else { throw .unreadable }
@@ -89,18 +91,18 @@ struct OutgoingDeadLetter {
         let head = DelayedRoute.head(of: envelope, scan, with: nil)
         routed = RoutedDeadLetter(
             head: head.withUnsafeBytes { Bytes(copying: $0) }, addressEnd: head.addressEnd,
-            bodyLength: envelope.body.count, priority: properties.priority, histories: [],
+            bodyLength: envelope.body.count, priority: properties.priority, historyQueues: [],
             expiration: try? scan.expirationMilliseconds(in: envelope.properties), publishingID: delayed.publishingID,
             isDeadLetter: false)
     }
 }
 
-extension LetterRoute {
-    fileprivate init(_ routing: Routing, of letter: DeadLetter, in topology: Topology) {
+extension DeadLetterTargets {
+    fileprivate init(_ routing: Routing, of deadLetter: DeadLetter, in topology: Topology) {
         self.init(hasKnownTarget: routing.bridgeSubscribers == .present)
         for group in routing.queues {
             guard let name = topology.queue(group: group)?.name else { continue }
-            if letter.isCycling(to: name) {
+            if deadLetter.isCycling(to: name) {
                 cycleQueue = name
                 isAccountedFor = true
             } else {

@@ -40,7 +40,7 @@ struct UnsettledDeadLetter {
     var bodyLength: Int { message.withUnsafeBytes { (try? MessageView($0))?.body.count ?? $0.count } }
 }
 
-struct LetterRoute {
+struct DeadLetterTargets {
     /// The last element is `DeadLetterPublisher.bridge` if there may be MQTT subscribers.
     var queues: [GroupID] = []
     /// Whether there is a queue, or a subscriber that is known to match.
@@ -59,7 +59,7 @@ struct RoutedDeadLetter {
     let priority: UInt8?
     /// The history queues of the recent-history exchanges on the route. They get the dead letter only when it is
     /// settled, because until then it may be routed again.
-    let histories: [GroupID]
+    let historyQueues: [GroupID]
     /// In milliseconds.
     var expiration: UInt64?
     /// The original publisher's ID, which is used instead of the dead letter's number.
@@ -78,7 +78,7 @@ struct RoutedDeadLetter {
         return message.withUnsafeBytes { use(head, UnsafeRawBufferPointer(rebasing: $0[($0.count - bodyLength)...])) }
     }
 
-    func storeInHistories(_ message: Bytes, _ notices: NoticePublisher) {
-        for group in histories { withParts(of: message) { notices.store($0, $1, in: group) } }
+    func storeInHistoryQueues(_ message: Bytes, _ internalPublisher: InternalPublisher) {
+        for group in historyQueues { withParts(of: message) { internalPublisher.store($0, $1, in: group) } }
     }
 }

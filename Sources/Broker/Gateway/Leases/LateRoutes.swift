@@ -27,7 +27,7 @@ struct LateRoutes {
 
     /// Whether a message from `origin` can reach a route that was added after it was routed. A route that was removed
     /// again does not count, because the unconfirmed message could equally have arrived after the removal.
-    mutating func concern(_ origin: UnleasedRoute.Origin, in topology: Topology) -> Bool {
+    mutating func affects(_ origin: UnleasedRoute.Origin, in topology: Topology) -> Bool {
         if let answer = cachedResults[origin] { return answer }
         let reached = topology.reachableExchanges(
             from: String(decoding: origin.exchange), vhost: String(decoding: origin.vhost))

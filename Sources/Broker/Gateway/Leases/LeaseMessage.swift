@@ -7,40 +7,40 @@ package import Primitives
 /// are ignored, so that a later release can add fields. Release 0.3.0 sends neither `duration` nor `skipped`.
 package enum LeaseMessage: Equatable, Sendable {
     /// Identifies a request by the requester's process and monotonic clock. A lease runs from this time.
-    package struct Stamp: Equatable, Sendable {
+    package struct RequestID: Equatable, Sendable {
         var incarnation: Incarnation
         var time: Instant
         var duration: Interval
     }
 
     /// Asks for a grant, and reports how far the sender has applied the metadata and cleared its barriers.
-    case request(Stamp, applied: LogIndex, cleared: LogIndex, suspectsReceiver: Bool)
+    case request(RequestID, applied: LogIndex, cleared: LogIndex, suspectsReceiver: Bool)
     /// A grant that is valid once its receiver has applied the metadata up to `barrier`. While it lasts, the grantor
     /// clears no barrier after `skipped` until the receiver has reported applying it.
-    case grant(Stamp, barrier: LogIndex, skipped: LogIndex)
+    case grant(RequestID, barrier: LogIndex, skipped: LogIndex)
 
-    package static func isOne(_ payload: Bytes) -> Bool {
+    package static func isLeaseMessage(_ payload: Bytes) -> Bool {
         !payload.isEmpty && payload[0] == GatewayPayload.lease.rawValue
     }
 
     package func encoded() -> Bytes {
         var writer = ByteWriter(capacity: 40)
-        func begin(kind: UInt8, _ stamp: Stamp, _ index: LogIndex) {
+        func begin(kind: UInt8, _ requestID: RequestID, _ index: LogIndex) {
             writer.write(GatewayPayload.lease.rawValue)
             writer.write(kind)
-            writer.write(stamp.incarnation.rawValue)
-            writer.write(stamp.time.nanoseconds)
+            writer.write(requestID.incarnation.rawValue)
+            writer.write(requestID.time.nanoseconds)
             writer.write(index.rawValue)
         }
         switch self {
-        case .request(let stamp, let applied, let cleared, let suspectsReceiver):
-            begin(kind: 1, stamp, applied)
+        case .request(let requestID, let applied, let cleared, let suspectsReceiver):
+            begin(kind: 1, requestID, applied)
             writer.write(cleared.rawValue)
             writer.write(UInt8(suspectsReceiver ? 1 : 0))
-            writer.write(stamp.duration.nanoseconds)
-        case .grant(let stamp, let barrier, let skipped):
-            begin(kind: 2, stamp, barrier)
-            writer.write(stamp.duration.nanoseconds)
+            writer.write(requestID.duration.nanoseconds)
+        case .grant(let requestID, let barrier, let skipped):
+            begin(kind: 2, requestID, barrier)
+            writer.write(requestID.duration.nanoseconds)
             writer.write(skipped.rawValue)
         }
         return writer.take()
@@ -51,7 +51,7 @@ package enum LeaseMessage: Equatable, Sendable {
             var reader = ByteReader(buffer)
             guard try reader.read(UInt8.self) == GatewayPayload.lease.rawValue else { throw .invalid("lease message") }
             let kind = try reader.read(UInt8.self)
-            var stamp = Stamp(
+            var requestID = RequestID(
                 incarnation: Incarnation(try reader.read()), time: Instant(nanoseconds: try reader.read()),
                 duration: MetadataLease.longestDuration)
             let index = LogIndex(try reader.read())
@@ -59,12 +59,14 @@ package enum LeaseMessage: Equatable, Sendable {
             case 1:
                 let cleared = LogIndex(try reader.read())
                 let suspectsReceiver = try reader.read(UInt8.self) != 0
-                if !reader.isAtEnd { stamp.duration = min(stamp.duration, Interval(nanoseconds: try reader.read())) }
-                return .request(stamp, applied: index, cleared: cleared, suspectsReceiver: suspectsReceiver)
+                if !reader.isAtEnd {
+                    requestID.duration = min(requestID.duration, Interval(nanoseconds: try reader.read()))
+                }
+                return .request(requestID, applied: index, cleared: cleared, suspectsReceiver: suspectsReceiver)
             case 2:
-                guard !reader.isAtEnd else { return .grant(stamp, barrier: index, skipped: index) }
-                stamp.duration = min(stamp.duration, Interval(nanoseconds: try reader.read()))
-                return .grant(stamp, barrier: index, skipped: LogIndex(try reader.read()))
+                guard !reader.isAtEnd else { return .grant(requestID, barrier: index, skipped: index) }
+                requestID.duration = min(requestID.duration, Interval(nanoseconds: try reader.read()))
+                return .grant(requestID, barrier: index, skipped: LogIndex(try reader.read()))
             default: throw .invalid("lease message kind")
             }
         }

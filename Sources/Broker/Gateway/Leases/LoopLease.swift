@@ -55,7 +55,7 @@ package final class LoopLease {
     private var declarations: [Declaration] = []
     private var missedRoutes = MissedRoutes()
     private var lateRoutes = LateRoutes()
-    private var partitionNotices = PartitionNotices()
+    private var partitionNotifier = PartitionNotifier()
     /// The commits that wait for a lease, by the serial number of a channel.
     private var commits: [UInt64: () -> Void] = [:]
     /// The expiry of the last lease for which the cached routes were invalidated.
@@ -100,7 +100,7 @@ package final class LoopLease {
     /// Whether a route that a message from `origin` can reach was acknowledged without waiting for this node.
     func mayHaveMissedRoute(from origin: UnleasedRoute.Origin) -> Bool {
         status.skippedThrough > origin.applied && !gateway.planted(.confirmsStaleRoutes)
-            && lateRoutes.concern(origin, in: gateway.node.topology)
+            && lateRoutes.affects(origin, in: gateway.node.topology)
     }
 
     /// Calls `action` once the loop has a lease, unless the channel ends first.
@@ -158,7 +158,7 @@ package final class LoopLease {
     func tick() {
         commits = commits.filter { gateway.channels[$0.key] != nil }
         answerDeclarations()
-        partitionNotices.review(on: gateway)
+        partitionNotifier.review(on: gateway)
     }
 
     private func answerDeclarations() {

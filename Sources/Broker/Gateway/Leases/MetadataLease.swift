@@ -27,7 +27,7 @@ package struct MetadataLease {
         var applied = LogIndex.zero
         var cleared = LogIndex.zero
         var suspectsThisNode = false
-        var unansweredRequest: LeaseMessage.Stamp?
+        var unansweredRequest: LeaseMessage.RequestID?
         /// When this node's grants to the peer end.
         var grantedUntil: Instant
         /// The last barrier that this node may have cleared without the peer's report.
@@ -55,7 +55,7 @@ package struct MetadataLease {
     /// The state of a peer that this process has not heard from. An earlier process may have given it a grant.
     private var defaultPeer: Peer
     /// The duration of this node's leases while grants arrive promptly. After a crash, a new binding waits this long.
-    package let usualDuration: Interval
+    package let baseDuration: Interval
     private var firstRequest: Instant?
     private var isReleased = false
     private var peers: [NodeID: Peer] = [:]
@@ -76,7 +76,7 @@ package struct MetadataLease {
     package init(node: NodeID, incarnation: Incarnation, failureTimeout: Interval, now: Instant) {
         self.node = node
         self.incarnation = incarnation
-        usualDuration = min(max(failureTimeout * 2, MetadataLease.shortestDuration), MetadataLease.longestDuration)
+        baseDuration = min(max(failureTimeout * 2, MetadataLease.shortestDuration), MetadataLease.longestDuration)
         defaultPeer = Peer(grantedUntil: now + MetadataLease.assumedDuration())
     }
 
@@ -98,7 +98,7 @@ package struct MetadataLease {
     /// Suspends grants while the log holds an unapplied change of the grantors. The change may commit without this
     /// node's knowledge, and a majority after a further change need not overlap a majority of the current grantors.
     package mutating func setChangePending(_ isPending: Bool) {
-        ownGrantEnd = isPending ? min(ownGrantEnd, lastAdvance + usualDuration) : .distantFuture
+        ownGrantEnd = isPending ? min(ownGrantEnd, lastAdvance + baseDuration) : .distantFuture
     }
 
     /// Records that the node has applied more of the metadata.
@@ -130,18 +130,19 @@ package struct MetadataLease {
     package mutating func receive(_ message: LeaseMessage, from sender: NodeID, now: Instant) {
         var peer = peers[sender] ?? defaultPeer
         switch message {
-        case .request(let stamp, let applied, let cleared, let suspectsReceiver):
-            peer.unansweredRequest = stamp
+        case .request(let requestID, let applied, let cleared, let suspectsReceiver):
+            peer.unansweredRequest = requestID
             // The peer has restarted after releasing its lease, so barriers were cleared without its new process.
             if applied < peer.applied { peer.skipped = barrier ?? .zero }
             peer.applied = applied
             peer.cleared = cleared
             peer.suspectsThisNode = suspectsReceiver
-        case .grant(let stamp, let barrier, let skipped):
-            guard stamp.incarnation == incarnation, stamp.time <= now else { return }
+        case .grant(let requestID, let barrier, let skipped):
+            guard requestID.incarnation == incarnation, requestID.time <= now else { return }
             if peer.waitingGrants.count == 2 { peer.waitingGrants.removeLast() }
-            peer.waitingGrants.append(Grant(expiry: stamp.time + stamp.duration, barrier: barrier, skipped: skipped))
-            peer.answeredRequest = max(peer.answeredRequest, stamp.time)
+            peer.waitingGrants.append(
+                Grant(expiry: requestID.time + requestID.duration, barrier: barrier, skipped: skipped))
+            peer.answeredRequest = max(peer.answeredRequest, requestID.time)
         }
         peers[sender] = peer
     }
@@ -160,9 +161,9 @@ package struct MetadataLease {
                 skippedThrough = max(skippedThrough, grant.skipped)
             }
             peer.waitingGrants.removeAll { $0.barrier <= applied || $0.expiry <= now }
-            if let barrier, ownGrantEnd == .distantFuture, let stamp = peer.unansweredRequest.take() {
-                recordGrant(to: other, &peer, until: now + MetadataLease.assumedDuration(stamp.duration))
-                grants.append((other, .grant(stamp, barrier: barrier, skipped: peer.skipped)))
+            if let barrier, ownGrantEnd == .distantFuture, let requestID = peer.unansweredRequest.take() {
+                recordGrant(to: other, &peer, until: now + MetadataLease.assumedDuration(requestID.duration))
+                grants.append((other, .grant(requestID, barrier: barrier, skipped: peer.skipped)))
             }
             peers[other] = peer
         }
@@ -205,10 +206,10 @@ package struct MetadataLease {
         firstRequest = first
         // On a slow or congested peer link, a lease of `baseDuration` would expire before the next grant arrives.
         let age = now - max(reachedByMajority(own: now, \.answeredRequest) ?? now, first)
-        let duration = isReleased ? .zero : min(max(usualDuration, age * 2), MetadataLease.longestDuration)
+        let duration = isReleased ? .zero : min(max(baseDuration, age * 2), MetadataLease.longestDuration)
         // A released node reports the maximum index, so no barrier waits for it. Release 0.3.0 understands this too.
         return .request(
-            LeaseMessage.Stamp(incarnation: incarnation, time: now, duration: duration),
+            LeaseMessage.RequestID(incarnation: incarnation, time: now, duration: duration),
             applied: isReleased ? LogIndex(.max) : appliedByAllLoops, cleared: cleared,
             suspectsReceiver: suspectsReceiver)
     }

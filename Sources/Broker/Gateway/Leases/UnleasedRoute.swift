@@ -33,7 +33,7 @@ final class UnleasedRoute {
         let origin = Origin(vhost: Bytes(vhost), exchange: Bytes(routing.exchangeName), applied: topology.lastApplied)
         address = Address(origin: origin, key: key)
         message = routing.isCacheable ? nil : (otherKeys, properties() ?? BasicProperties())
-        (queues, delayedExchanges) = (Set(routing.matches + routing.histories), Set(routing.delayedExchanges))
+        (queues, delayedExchanges) = (Set(routing.matches + routing.historyQueues), Set(routing.delayedExchanges))
         reachesBridgedExchange = routing.reachesBridgedExchange
         let fields = otherKeys.count + (message?.properties.headers.map { FieldValue.table($0).valueCount } ?? 0)
         self.size = (routing.isCacheable ? key.count : size) + 512 + 16 * queues.count + 64 * fields
@@ -55,7 +55,7 @@ final class UnleasedRoute {
             key: address.key, otherKeys: message?.otherKeys ?? []
         ) { message?.properties ?? BasicProperties() }
         guard let current, message != nil || !current.dependsOnHeaders else { return false }
-        return queues.isSuperset(of: current.matches + current.histories)
+        return queues.isSuperset(of: current.matches + current.historyQueues)
             && delayedExchanges.isSuperset(of: current.delayedExchanges)
             && (reachesBridgedExchange || !current.reachesBridge)
     }

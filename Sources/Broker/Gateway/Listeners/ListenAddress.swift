@@ -15,7 +15,7 @@ package struct ListenAddress: Hashable, Sendable, CustomStringConvertible {
     package var description: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
 
     /// Whether `name` matches the host. Either of the two may omit its domain.
-    package func isAt(_ name: String) -> Bool {
+    package func hasHost(_ name: String) -> Bool {
         let own = host.lowercased()
         let other = name.filter { $0 != "[" && $0 != "]" }.lowercased()
         if own == other { return true }

@@ -7,7 +7,7 @@ package import Primitives
 /// application with an outdated password does not lock out other clients.
 package struct LoginThrottle: Sendable {
     /// The number of wrong passwords that cause no lockout.
-    package static let freeGuesses = 5
+    package static let allowedFailures = 5
     package static let shortestPause = Interval.seconds(1)
     package static let longestPause = Interval.seconds(60)
     /// The failure count is reset this long after the last guess.
@@ -17,7 +17,7 @@ package struct LoginThrottle: Sendable {
 
     private struct FailureRecord: Sendable {
         var guesses = 0
-        /// Hashes of the last passwords, `freeGuesses` at most.
+        /// Hashes of the last passwords, `allowedFailures` at most.
         var recent: [Int] = []
         var last: Instant
         var pausedUntil = Instant.zero
@@ -41,11 +41,11 @@ package struct LoginThrottle: Sendable {
         if now - record.last > LoginThrottle.memory { record = FailureRecord(last: now) }
         let guess = password.hashValue
         guard !record.recent.contains(guess) else { return }
-        if record.recent.count == LoginThrottle.freeGuesses { record.recent.removeFirst() }
+        if record.recent.count == LoginThrottle.allowedFailures { record.recent.removeFirst() }
         record.recent.append(guess)
         record.guesses += 1
         record.last = now
-        let excess = record.guesses - LoginThrottle.freeGuesses
+        let excess = record.guesses - LoginThrottle.allowedFailures
         if excess > 0 {
             let doubled = Interval(nanoseconds: LoginThrottle.shortestPause.nanoseconds << min(excess - 1, 10))
             record.pausedUntil = now + min(doubled, LoginThrottle.longestPause)

@@ -31,8 +31,8 @@ package struct Access {
     // MARK: Lookup
 
     /// Returns the name under which a queue exists or would be created.
-    package func plain(queue name: String) -> String { topology.plainName(queue: name, vhost: vhost) }
-    func plain(exchange name: String) -> String { topology.plainName(exchange: name, vhost: vhost) }
+    package func plain(queue name: String) -> String { topology.normalizedName(queue: name, vhost: vhost) }
+    func plain(exchange name: String) -> String { topology.normalizedName(exchange: name, vhost: vhost) }
 
     /// Whether this node knows a queue of this name. No permission is checked.
     package func hasQueue(named name: String) -> Bool { topology.queue(name, vhost: vhost) != nil }

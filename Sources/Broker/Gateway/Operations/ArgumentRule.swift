@@ -48,14 +48,14 @@ package enum ArgumentRule: Sendable {
     ]
 
     /// Arguments that RabbitMQ's classic queues lack. A program that names one was written for a quorum queue.
-    static let ofQuorumQueues: Set<String> = [
+    static let quorumOnly: Set<String> = [
         "x-delivery-limit", "x-delivery-limit-action", "x-nack-mode", "x-dead-letter-strategy", "x-delayed-retry-type",
         "x-delayed-retry-min", "x-delayed-retry-max", "x-quorum-initial-group-size", "x-quorum-target-group-size",
         "x-consumer-disconnected-timeout",
     ]
 
     /// The arguments that only streams understand. Queues that are declared without a type ignore them.
-    package static let ofStreams: [String: ArgumentRule] = [
+    package static let streamOnly: [String: ArgumentRule] = [
         "x-max-age": .age,
         "x-stream-max-segment-size-bytes": .number(0...3_000_000_000),
         "x-stream-filter-size-bytes": .number(16...255),

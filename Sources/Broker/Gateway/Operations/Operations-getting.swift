@@ -88,7 +88,7 @@ extension Operations {
             switch result {
             case .queueGone: ifGone()
             case .empty:
-                session.channel.earlierTraffic[record].emptyGets += 1
+                session.channel.otherTraffic[record].emptyGets += 1
                 end(nil, skipped: skipped)
             case .message(let number, let history, let stored, let remaining):
                 guard isAwaited() else { return (skipped + [number]).forEach { session.requeue(0, $0...$0, .unused) } }
@@ -101,7 +101,7 @@ extension Operations {
                     guard skipped.count < Operations.skipLimit else { return end(nil, skipped: skipped) }
                     return get(record, session, autoAck: autoAck, skipped: skipped, answer, ifGone: ifGone)
                 }
-                session.channel.earlierTraffic[record].countGet(autoAck: autoAck, redelivered: history.redelivered)
+                session.channel.otherTraffic[record].countGet(autoAck: autoAck, redelivered: history.redelivered)
                 let got = FetchedMessage(
                     queue: record, session: session, number: number, redelivered: history.redelivered,
                     remaining: remaining, properties: properties, message: message,

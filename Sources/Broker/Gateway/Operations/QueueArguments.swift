@@ -86,7 +86,7 @@ struct QueueArguments {
             if ArgumentRule.foreignToStreams.contains(field.name) {
                 throw .invalid("invalid arg '\(field.name)' for \(resource) of queue type rabbit_stream_queue")
             }
-            if let problem = ArgumentRule.ofStreams[field.name]?.problem(field.value) {
+            if let problem = ArgumentRule.streamOnly[field.name]?.problem(field.value) {
                 throw .invalid("invalid arg '\(field.name)' for \(resource): \(problem)")
             }
         }

@@ -52,7 +52,7 @@ struct RecentHistoryReplay {
         switch destination {
         case .queue(let name):
             var queues = topology.queue(name, vhost: vhost).map { [$0.group] } ?? []
-            guard gateway.metadataWork.filters.concerns(queues, gateway) else { return queues }
+            guard gateway.metadataWork.filters.hasFilter(queues, gateway) else { return queues }
             _ = gateway.metadataWork.filters.apply(to: &queues, from: nil, logger: gateway.logger) {
                 SelectorFields(message.withUnsafeBytes { try? MessageView($0).routingProperties } ?? BasicProperties())
             }

@@ -38,9 +38,9 @@ extension Publisher {
         congestion.messageCount &+= 1
         // Counted per connection, because a client may open a channel per message. A stream client has only one.
         if handle.isOverfull && channel.streams == nil {
-            connection.heldInput.overdraft += size + 256
+            connection.heldInput.bytesOverBudget += size + 256
             let allowance = connection.limitsPublishersByCredit ? LargeBodies.minSize : 0
-            if connection.heldInput.overdraft > allowance { handle.hold(connection) }
+            if connection.heldInput.bytesOverBudget > allowance { handle.hold(connection) }
         }
         if congestion.queues.updateValue(handle, forKey: ObjectIdentifier(handle)) == nil {
             handle.waiters.append(self)

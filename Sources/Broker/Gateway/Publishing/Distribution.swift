@@ -17,7 +17,7 @@ final class Distribution {
 
     /// Messages that go to one queue together.
     fileprivate struct Batch {
-        let part: HeldPublishes.Share
+        let part: HeldPublishes.QueuePart
         var positions: [Int] = []
         var bytes = 0
         let beginsTransactionPart: Bool
@@ -25,7 +25,7 @@ final class Distribution {
     }
 
     fileprivate let messages: [HeldPublishes.Message]
-    private let shares: [HeldPublishes.Share]
+    private let parts: [HeldPublishes.QueuePart]
     /// Settles the transaction's acknowledgements, within the last batch.
     fileprivate let settle: (() -> Void)?
     /// The number of messages that have been assigned publish numbers. The numbers are consecutive.
@@ -37,15 +37,15 @@ final class Distribution {
     init(_ held: HeldPublishes, settle: (() -> Void)? = nil) {
         messages = held.messages
         // Queues without a leader come last, so that the others do not wait for them.
-        shares = held.shares.filter(\.session.hasLeader) + held.shares.filter { !$0.session.hasLeader }
+        parts = held.parts.filter(\.session.hasLeader) + held.parts.filter { !$0.session.hasLeader }
         self.settle = settle
     }
 
-    fileprivate var isComplete: Bool { numbered == messages.count && next.part == shares.count }
+    fileprivate var isComplete: Bool { numbered == messages.count && next.part == parts.count }
 
     fileprivate func takeBatch() -> Batch {
-        precondition(numbered == messages.count && next.part < shares.count)
-        var batch = Batch(part: shares[next.part], beginsTransactionPart: next.run == 0 && next.offset == 0)
+        precondition(numbered == messages.count && next.part < parts.count)
+        var batch = Batch(part: parts[next.part], beginsTransactionPart: next.run == 0 && next.offset == 0)
         while next.run < batch.part.runs.count {
             let run = batch.part.runs[next.run]
             let position = run.lowerBound + next.offset
@@ -146,7 +146,7 @@ extension Publisher {
         session.endGroup()
         session.handle.noteUnanswered()
         gateway.flushing.turn.charge(TurnBudget.batch)
-        if gateway.largeBodies.isFull { overdraw(batch.bytes, at: session) }
+        if gateway.largeBodies.isFull { noteOverBudget(batch.bytes, at: session) }
     }
 
     private func announce(_ batch: Distribution.Batch, of distribution: Distribution, in session: QueueSession) {

@@ -13,7 +13,7 @@ package struct Routing {
     /// The queues that the bindings lead to, before their selectors are applied.
     let matches: [GroupID]
     /// The queues that store the message for recent-history exchanges. They do not make the message routable.
-    let histories: [GroupID]
+    let historyQueues: [GroupID]
     /// See `RouteBuffer`.
     let delayedExchanges: [String]
     let decisions: [RouteDecision]
@@ -51,7 +51,7 @@ extension GatewayLoop {
         headers: (String) -> FieldValue?, properties: () -> BasicProperties?
     ) throws(Refusal) -> Routing {
         let topology = node.topology
-        var name = topology.plainName(exchange: exchangeName, vhost: vhost)
+        var name = topology.normalizedName(exchange: exchangeName, vhost: vhost)
         try access?.check(.write, exchange: name)
         // The bridge delivers by topic even if its exchange is missing or has another type.
         if isBridged != nil { try access?.check(.write, topic: String(decoding: key, as: UTF8.self), of: name) }
@@ -99,7 +99,7 @@ extension GatewayLoop {
             queues = [queue]
         }
         // A message that is addressed to a subscription's queue by its name is not filtered.
-        let isFiltered = !name.isEmpty && metadataWork.filters.concerns(queues, self)
+        let isFiltered = !name.isEmpty && metadataWork.filters.hasFilter(queues, self)
         var work = TurnBudget.routing + buffer.work
         if isFiltered {
             work += metadataWork.filters.apply(to: &queues, from: access?.connection, logger: logger) {
@@ -110,7 +110,7 @@ extension GatewayLoop {
         let ignoresKey = isFanout && buffer.work == 0
         return Routing(
             exchange: exchange, exchangeName: name, queues: queues, matches: buffer.targets,
-            histories: buffer.histories,
+            historyQueues: buffer.historyQueues,
             delayedExchanges: buffer.delayedExchanges, decisions: buffer.decisions,
             hasUsedAlternate: buffer.hasUsedAlternate,
             bridgeSubscribers: subscribers, reachesBridgedExchange: asksBridge,

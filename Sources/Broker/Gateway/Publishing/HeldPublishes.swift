@@ -19,7 +19,7 @@ struct HeldPublishes {
     }
 
     /// The messages and settlements for one queue.
-    struct Share {
+    struct QueuePart {
         let session: QueueSession
         /// Positions in `messages`, ascending; no range is empty.
         var runs: [Range<Int>] = []
@@ -36,7 +36,7 @@ struct HeldPublishes {
 
     private(set) var messages: [Message] = []
     /// Ordered by the first use of each queue.
-    private(set) var shares: [Share] = []
+    private(set) var parts: [QueuePart] = []
     private var partIndices: [ObjectIdentifier: Int] = [:]
     private(set) var byteCount = 0
     /// The bytes that are counted in `ClientMemory`.
@@ -58,10 +58,10 @@ struct HeldPublishes {
             case .bridge: reachesBridge = true
             case .queue(let session):
                 let index = partIndex(of: session)
-                if let last = shares[index].runs.last, last.upperBound == position {
-                    shares[index].runs[shares[index].runs.count - 1] = last.lowerBound..<position + 1
+                if let last = parts[index].runs.last, last.upperBound == position {
+                    parts[index].runs[parts[index].runs.count - 1] = last.lowerBound..<position + 1
                 } else {
-                    shares[index].runs.append(position..<position + 1)
+                    parts[index].runs.append(position..<position + 1)
                     newRuns += 1
                 }
             }
@@ -80,21 +80,21 @@ struct HeldPublishes {
     mutating func admitAll() { for position in messages.indices { messages[position].state.options.admit() } }
 
     /// Sets `isAnnounced` on each part that has several messages and whose queue may refuse some of them.
-    mutating func announceShares(to mayRefuse: (GroupID) -> Bool) {
-        for index in shares.indices where shares[index].messageCount > 1 {
-            shares[index].isAnnounced = mayRefuse(shares[index].session.handle.group)
+    mutating func announceParts(to mayRefuse: (GroupID) -> Bool) {
+        for index in parts.indices where parts[index].messageCount > 1 {
+            parts[index].isAnnounced = mayRefuse(parts[index].session.handle.group)
         }
     }
 
     mutating func addSettlement(at session: QueueSession) {
         let index = partIndex(of: session)
-        shares[index].settlements += 1
+        parts[index].settlements += 1
     }
 
     private mutating func partIndex(of session: QueueSession) -> Int {
         if let known = partIndices[ObjectIdentifier(session)] { return known }
-        partIndices[ObjectIdentifier(session)] = shares.count
-        shares.append(Share(session: session))
-        return shares.count - 1
+        partIndices[ObjectIdentifier(session)] = parts.count
+        parts.append(QueuePart(session: session))
+        return parts.count - 1
     }
 }

@@ -30,12 +30,12 @@ struct LargeBodies {
     /// - Parameter loops: the number of event loops on the node. Each has its own limit.
     init(_ limits: ResourceLimits, loops: Int) {
         // With a lower limit, the commands for one unavailable queue would block large bodies for all other queues.
-        limit = max(LargeBodies.limit(of: limits) / max(1, loops), limits.minShare)
+        limit = max(LargeBodies.limit(of: limits) / max(1, loops), limits.minQuota)
     }
 
     /// The budget that the event loops divide among them.
     static func limit(of limits: ResourceLimits) -> Int {
-        max(Int(min(limits.memory / memoryDivisor, maxLimit)), limits.minShare)
+        max(Int(min(limits.memory / memoryDivisor, maxLimit)), limits.minQuota)
     }
 
     var hasWaiters: Bool { !waiters.isEmpty }

@@ -17,9 +17,9 @@ package final class PooledPublisher {
         /// `MetadataFreshness.routeGeneration` when the route was found.
         fileprivate let routeGeneration: UInt64
         package fileprivate(set) var queues: [GroupID] = []
-        fileprivate var histories: [GroupID] = []
-        /// The exchange's index in `ExchangeTallies`; nil if the exchange does not exist.
-        fileprivate var tally: Int?
+        fileprivate var historyQueues: [GroupID] = []
+        /// The exchange's index in `ExchangeCountTable`; nil if the exchange does not exist.
+        fileprivate var counterIndex: Int?
         fileprivate var isCacheable = true
         /// The cost of routing, in approximate microseconds. Selectors can make it considerable.
         package fileprivate(set) var work = 0
@@ -63,11 +63,11 @@ package final class PooledPublisher {
         }
         if key.count <= 255 {
             route.queues = routing.queues
-            route.histories = routing.histories
+            route.historyQueues = routing.historyQueues
         }
         route.isCacheable = routing.isCacheable
         route.work = routing.work
-        route.tally = gateway.statistics.exchanges.slot(
+        route.counterIndex = gateway.statistics.exchanges.slot(
             of: routing.exchange, named: routing.exchangeName, vhost: vhost, in: gateway.node.topology,
             generation: route.generation)
         return route
@@ -75,16 +75,18 @@ package final class PooledPublisher {
 
     /// Counts a client's message in the statistics of its exchange.
     package func count(_ route: Route, hasSubscribers: Bool) {
-        guard let tally = route.tally else { return }
+        guard let counterIndex = route.counterIndex else { return }
         let copies = route.queues.count + (hasSubscribers ? 1 : 0)
-        gateway.statistics.exchanges.count(copies: copies, at: tally)
-        if copies == 0 { gateway.statistics.exchanges.countUnroutable(at: tally, key: String(decoding: route.key)) }
+        gateway.statistics.exchanges.count(copies: copies, at: counterIndex)
+        if copies == 0 {
+            gateway.statistics.exchanges.countUnroutable(at: counterIndex, key: String(decoding: route.key))
+        }
     }
 
     /// Whether `publish` has anything to do for a message on this route.
     package func needsEnvelope(_ route: Route) -> Bool {
-        !route.queues.isEmpty || !route.histories.isEmpty
-            || (gateway.tracing.isCopying && gateway.tracing.isCopying(route.vhost) && route.key.count <= 255)
+        !route.queues.isEmpty || !route.historyQueues.isEmpty
+            || (gateway.tracing.isFirehoseOn && gateway.tracing.isFirehoseOn(route.vhost) && route.key.count <= 255)
     }
 
     /// Whether publishers on this route must wait, because a queue or the event loop has too many unanswered commands.
@@ -120,7 +122,7 @@ package final class PooledPublisher {
         var options = PublishOptions(
             expiration: properties.expiration.flatMap { UInt64($0) },
             delay: properties.headers?["x-opt-delivery-time"]?.delay(from: gateway.node.wallTime), publishingID: id)
-        if !isAnswered { options.spareDelayedMessage(in: gateway.node.topology) }
+        if !isAnswered { options.exemptDelayedFromLimit(in: gateway.node.topology) }
         if options.delay == nil, let headers = properties.headers,
             headers["x-opt-delivery-time"]?.isMistakenTime == true || headers["x-delay"]?.milliseconds ?? 0 > 0
         {
@@ -138,15 +140,15 @@ package final class PooledPublisher {
             resend = { [self] group in
                 var single = route
                 single.queues = [group]
-                single.histories = []
+                single.historyQueues = []
                 publish(body, properties: properties, on: single, id: id, from: nil, done: answer)
             }
         }
         body.withUnsafeBytes { body in
-            if gateway.tracing.isCopying(route.vhost) {
-                connection?.copyPublish(head, body, to: route.queues, channel: 1)
+            if gateway.tracing.isFirehoseOn(route.vhost) {
+                connection?.copyPublishToFirehose(head, body, to: route.queues, channel: 1)
             }
-            for group in route.histories { gateway.notices.store(head, body, in: group) }
+            for group in route.historyQueues { gateway.internalPublisher.store(head, body, in: group) }
             for group in route.queues {
                 let target = targets.target(group, gateway)
                 let finish = { [self, routeGeneration = route.routeGeneration, resend] (result: PublishOutcome) in

@@ -2,13 +2,13 @@ package import Primitives
 import QueueClient
 
 /// The flow control state that can make a channel wait before its next message.
-struct PublisherPace {
+struct PublisherFlowControl {
     var distribution: Distribution?
     /// Set while the channel waits. It accounts for exactly one `holdReading` on the connection.
-    fileprivate var continuation: (() -> Void)?
+    fileprivate(set) var continuation: (() -> Void)?
     /// The bytes sent while the event loop's memory budget was exhausted, and the sessions that they were sent to.
-    fileprivate var overdraft = 0
-    fileprivate var overdrawn: [QueueSession] = []
+    fileprivate var bytesOverBudget = 0
+    fileprivate var overBudgetSessions: [QueueSession] = []
     fileprivate var lastProgress = Instant.zero
     /// Whether the channel waits for the end of an alarm, for a majority, or for a stalled queue.
     var isSuspended = false
@@ -20,9 +20,9 @@ struct PublisherPace {
         lastProgress = now
     }
 
-    mutating func forgetOverdraft() {
-        overdraft = 0
-        overdrawn = []
+    mutating func resetBytesOverBudget() {
+        bytesOverBudget = 0
+        overBudgetSessions = []
     }
 }
 
@@ -33,7 +33,7 @@ extension Publisher {
     /// Whether the adapter has to call `whenReady` before the channel's next frame.
     @inline(__always)
     package var mustWait: Bool {
-        pace.distribution != nil || pace.overdraft >= LargeBodies.minSize || gateway.flushing.turn.isSpent
+        pace.distribution != nil || pace.bytesOverBudget >= LargeBodies.minSize || gateway.flushing.turn.isSpent
     }
 
     /// Whether a callback of `whenReady` or `whenResumed` is pending.
@@ -65,25 +65,25 @@ extension Publisher {
     }
 
     /// Records bytes that were sent to a queue while the event loop's memory budget was exhausted.
-    func overdraw(_ bytes: Int, at session: QueueSession) {
-        pace.overdraft += bytes
-        if pace.overdrawn.last !== session { pace.overdrawn.append(session) }
+    func noteOverBudget(_ bytes: Int, at session: QueueSession) {
+        pace.bytesOverBudget += bytes
+        if pace.overBudgetSessions.last !== session { pace.overBudgetSessions.append(session) }
     }
 
     /// Returns whether memory allows the publisher to continue. Resets `bytesOverBudget` if it no longer applies.
     func mayContinue() -> Bool {
         // A commit may have to write returned messages to the client.
         if pace.distribution != nil && connection.output.isBehindOnReplies { return false }
-        guard pace.overdraft >= LargeBodies.minSize else { return true }
+        guard pace.bytesOverBudget >= LargeBodies.minSize else { return true }
         if gateway.largeBodies.isFull {
-            while let last = pace.overdrawn.last,
-                last.mayMissMessages || !last.handle.client.hasUnansweredPublishes(last.id)
+            while let last = pace.overBudgetSessions.last,
+                last.mayDropMessages || !last.handle.client.hasUnansweredPublishes(last.id)
             {
-                pace.overdrawn.removeLast()
+                pace.overBudgetSessions.removeLast()
             }
-            guard pace.overdrawn.isEmpty else { return false }
+            guard pace.overBudgetSessions.isEmpty else { return false }
         }
-        pace.forgetOverdraft()
+        pace.resetBytesOverBudget()
         return true
     }
 
@@ -100,7 +100,7 @@ extension Publisher {
 
     func endPacing() {
         let wasWaiting = pace.continuation != nil
-        pace = PublisherPace()
+        pace = PublisherFlowControl()
         if wasWaiting { connection.releaseReading() }
     }
 }

@@ -78,12 +78,12 @@ extension Publisher {
             let hidden = topology.isEnabled(.deadLettersBeforeDeletion) ? copies.keys : []
             head.removeHeader("BCC", keeping: hidden.isEmpty ? nil : FurtherKeys(hidden: hidden))
         }
-        if isRouted { for group in routing.histories { gateway.notices.store(head, body, in: group) } }
+        if isRouted { for group in routing.historyQueues { gateway.internalPublisher.store(head, body, in: group) } }
         var targets = queues.map { RouteTarget.queue(channel.session(for: $0)) }
         if routing.exchangeName.isEmpty, let requester = requester() { targets.append(requester) }
         if routing.reachesBridge && isRouted { targets.append(.bridge) }
         let generation = gateway.topologyGeneration
-        publish.tally = gateway.statistics.exchanges.slot(
+        publish.counterIndex = gateway.statistics.exchanges.slot(
             of: routing.exchange, named: routing.exchangeName, vhost: vhost, in: topology, generation: generation)
         if !gateway.lease.isHeld {
             guard mode != .unconfirmed, !targets.isEmpty, !routing.exchangeName.isEmpty else { return targets }
@@ -93,7 +93,9 @@ extension Publisher {
         } else if isCacheable && verdict == .unaffected && !connection.isInMinority {
             if routing.ignoresKey { address.removeLast(head.withParts { _, key, _ in key.count + 1 }) }
             routes.insert(
-                Route(address: address, ignoresKey: routing.ignoresKey, targets: targets, tally: publish.tally),
+                Route(
+                    address: address, ignoresKey: routing.ignoresKey, targets: targets,
+                    counterIndex: publish.counterIndex),
                 generation: generation)
         }
         return targets

@@ -65,16 +65,16 @@ extension Publisher {
         invariant(mode == .transactional, "only a channel in transaction mode commits")
         invariant(unconfirmed == 0, "every confirm during a commit belongs to that commit")
         for session in settlements { held.addSettlement(at: session) }
-        let shares = held.shares
+        let parts = held.parts
         func commit(isSingleEntry: Bool) {
-            if isSingleEntry && shares.isEmpty { settle() }
+            if isSingleEntry && parts.isEmpty { settle() }
             if !(isSingleEntry && !settlements.isEmpty) && gateway.node.topology.isEnabled(.wholeTransactions) {
-                held.announceShares { mayRefuse($0) || gateway.node.topology.replacesJobs(in: $0) }
+                held.announceParts { mayRefuse($0) || gateway.node.topology.replacesJobs(in: $0) }
             }
-            pace.distribution = Distribution(held, settle: isSingleEntry && !shares.isEmpty ? settle : nil)
+            pace.distribution = Distribution(held, settle: isSingleEntry && !parts.isEmpty ? settle : nil)
             whenReady(done)
         }
-        guard shares.count < 2, !held.messages.contains(where: \.reachesBridge) else {
+        guard parts.count < 2, !held.messages.contains(where: \.reachesBridge) else {
             return commit(isSingleEntry: gateway.planted(.settlesBeforeStored))
         }
         guard !held.messages.isEmpty, !settlements.isEmpty else { return commit(isSingleEntry: true) }
@@ -83,7 +83,7 @@ extension Publisher {
         // Settlements must also wait if the queue may reject messages, which stale metadata might not show.
         gateway.confirmMetadata { [self, channel] isCurrent in
             guard !channel.hasEnded else { return }
-            let isSingleEntry = isCurrent && !shares.contains { mayRefuse($0.session.handle.group) }
+            let isSingleEntry = isCurrent && !parts.contains { mayRefuse($0.session.handle.group) }
             // A policy applied before the entry could otherwise reject the messages while the settlements succeed.
             if isSingleEntry { held.admitAll() }
             commit(isSingleEntry: isSingleEntry)

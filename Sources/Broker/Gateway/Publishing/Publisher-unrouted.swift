@@ -78,7 +78,7 @@ extension Publisher {
 
     func countUnroutable() {
         gateway.statistics.exchanges.countUnroutable(
-            at: publish.tally, key: head.withParts { _, key, _ in String(decoding: key, as: UTF8.self) })
+            at: publish.counterIndex, key: head.withParts { _, key, _ in String(decoding: key, as: UTF8.self) })
     }
 
     /// Refuses a message that has no known target while the metadata cannot be verified.

@@ -13,8 +13,8 @@ struct PublishState {
     var trace: String?
     /// `MetadataFreshness.routeGeneration` when it was routed.
     var routeGeneration: UInt64 = 0
-    /// The exchange's index in `ExchangeTallies`, set by routing.
-    var tally = 0
+    /// The exchange's index in `ExchangeCountTable`, set by routing.
+    var counterIndex = 0
     /// Whether the whole message was passed to `Publisher.publish`, as by a commit or the HTTP API.
     var isComplete = false
     /// Set by routing if the message must wait and then be routed again.
@@ -68,7 +68,7 @@ package final class Publisher {
     var routes = RouteCache()
     var ledger = ConfirmLedger()
     var held = HeldPublishes()
-    var pace = PublisherPace()
+    var pace = PublisherFlowControl()
     var publishedCount: UInt64 = 0
     /// The publish that is sampled for confirm latency, and its start time. The tag is 0 if there is none.
     private var timedTag: UInt64 = 0
@@ -105,7 +105,7 @@ package final class Publisher {
         format: MessageFormat = .amqp091, _ done: @escaping (Refusal?) -> Void
     ) {
         // Callers publish one message at a time, which already bounds their memory.
-        pace.forgetOverdraft()
+        pace.resetBytesOverBudget()
         publish.isComplete = true
         defer { publish.isComplete = false }
         do throws(Refusal) {
@@ -192,7 +192,7 @@ package final class Publisher {
         // As in RabbitMQ's plugin, the delay is negated, so a message republished with its headers is not delayed
         // again.
         if let delay = publish.options.delay { brokerHeaders.append(("x-delay", -Int64(clamping: delay))) }
-        if !isAnswered { publish.options.spareDelayedMessage(in: gateway.node.topology) }
+        if !isAnswered { publish.options.exemptDelayedFromLimit(in: gateway.node.topology) }
         // The ID is negated too, so a republished message is not dropped as a duplicate.
         if let id = publish.options.publishingID {
             brokerHeaders.append(("x-publishing-id", id.number == 0 ? .min : -Int64(clamping: id.number)))
@@ -252,7 +252,7 @@ package final class Publisher {
         let targets: [RouteTarget]
         if let known, !publish.hasHeaders || !hasExtraKeys() {
             targets = routes[known].targets
-            publish.tally = routes[known].tally
+            publish.counterIndex = routes[known].counterIndex
         } else {
             do throws(Refusal) {
                 guard let resolved = try resolve(body, isLast: !mustVerifyUnroutable(age)) else { return false }
@@ -276,10 +276,10 @@ package final class Publisher {
             channel.hasEnded || (mode == .transactional) == (channel.transaction != nil),
             "the publisher is in transaction mode exactly while the channel has a transaction")
         publish.routeGeneration = gateway.freshness.routeGeneration
-        gateway.statistics.exchanges.count(copies: targets.count, at: publish.tally)
+        gateway.statistics.exchanges.count(copies: targets.count, at: publish.counterIndex)
         if targets.isEmpty { countUnroutable() }
         if publish.options.isLinked { restoreOrigin() }
-        if publish.trace != nil || gateway.tracing.isCopying { channel.noteReceived(targets, body) }
+        if publish.trace != nil || gateway.tracing.isFirehoseOn { channel.noteReceived(targets, body) }
         if mode == .transactional {
             try hold(targets, body)
         } else if targets.count > 1 {
@@ -298,7 +298,7 @@ package final class Publisher {
             switch targets[index] {
             case .queue(let session):
                 session.publish(self, body, tag: tag)
-                if gateway.largeBodies.isFull { overdraw(head.count + body.count, at: session) }
+                if gateway.largeBodies.isFull { noteOverBudget(head.count + body.count, at: session) }
             case .requester(let address): reply(body, to: address, tag: tag)
             case .bridge: publishToBridge(body, tag: tag, isOnlyTarget: targets.count == 1)
             }
@@ -328,10 +328,10 @@ package final class Publisher {
     /// Returns the unroutable current message to the client if it is mandatory, and otherwise drops it.
     func returnOrDrop(_ body: UnsafeRawBufferPointer) {
         if publish.mandatory {
-            channel.earlierTraffic.returned &+= 1
+            channel.otherTraffic.returned &+= 1
             channel.adapter?.returned(head, body)
         } else {
-            channel.earlierTraffic.dropped &+= 1
+            channel.otherTraffic.dropped &+= 1
         }
         if mode == .confirming { notifyAdapter() }
     }

@@ -13,8 +13,8 @@ struct Route {
     /// Whether `address` ends after the exchange, so that the route serves every routing key.
     var ignoresKey: Bool
     var targets: [RouteTarget]
-    /// The exchange's index in `ExchangeTallies`.
-    var tally: Int
+    /// The exchange's index in `ExchangeCountTable`.
+    var counterIndex: Int
 }
 
 /// A channel's recent routes, valid for one topology generation. Lookups compare bytes, so a publish needs no string

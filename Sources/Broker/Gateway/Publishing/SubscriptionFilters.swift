@@ -81,7 +81,7 @@ final class SubscriptionFilters {
 
     /// Whether any of the queues, which are in ascending order, has a filter.
     @inline(__always)
-    func concerns(_ queues: [GroupID], _ gateway: GatewayLoop) -> Bool {
+    func hasFilter(_ queues: [GroupID], _ gateway: GatewayLoop) -> Bool {
         if let newest = queues.last, newest.rawValue > examinedThrough { examine(queues, gateway) }
         return !filters.isEmpty && queues.contains { filters[$0] != nil }
     }

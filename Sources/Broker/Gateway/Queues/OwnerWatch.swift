@@ -36,7 +36,7 @@ final class OwnerWatch {
     /// Updates `isSilent`, and returns whether it has just become true.
     func review() -> Bool {
         if spool?.finish() == true { spool = nil }
-        guard let since = gateway.messaging.silentSince[owner] else {
+        guard let since = gateway.messaging.unreachableSince[owner] else {
             isSilent = false
             if missedCount > 0 { log("a node-local queue has missed messages while its node was silent") }
             missedCount = 0

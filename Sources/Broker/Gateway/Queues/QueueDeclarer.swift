@@ -26,7 +26,7 @@ package final class QueueDeclarer {
     func type(impliedBy arguments: FieldTable, in vhost: String) -> QueueType? {
         guard arguments["x-max-priority"] == nil else { return .classic }
         guard let type = defaultQueueType(in: vhost) else {
-            return arguments.fields.contains { ArgumentRule.ofQuorumQueues.contains($0.name) } ? .quorum : nil
+            return arguments.fields.contains { ArgumentRule.quorumOnly.contains($0.name) } ? .quorum : nil
         }
         let needsQueue =
             type == .stream

@@ -13,10 +13,10 @@ final class QueueHandle {
     var client: QueueClient
     /// Session delegates by session number, excluding sessions that are closing.
     private var delegates: [UInt64: any QueueSessionDelegate] = [:]
-    /// Whether the handle is in `Flushing.dirtyQueues`.
+    /// Whether the handle is in `FlushState.dirtyQueues`.
     var isDirty = false
-    /// Whether the handle is in `Flushing.deferredQueues`.
-    var isHeldUp = false
+    /// Whether the handle is in `FlushState.deferredQueues`.
+    var isFlushDeferred = false
 
     /// False once `workQueue` is known to be nil, so that other queues test only this flag.
     var mayBeWorkQueue = true
@@ -166,7 +166,7 @@ final class QueueHandle {
 
     private func releasePublishers() {
         while let connection = heldConnections.popLast() {
-            connection.heldInput.overdraft = 0
+            connection.heldInput.bytesOverBudget = 0
             connection.releaseReading()
         }
         let unblocked = waiters

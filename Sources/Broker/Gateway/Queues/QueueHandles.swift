@@ -153,7 +153,7 @@ package final class QueueHandles {
             }
         }
         // A callback above may have started to use an idle handle, so check again. A deferred handle is kept, so that
-        // `Flushing.deferredQueues` never lists a queue twice.
-        for handle in idle where handle.client.isIdle && !handle.isHeldUp { forget(handle) }
+        // `FlushState.deferredQueues` never lists a queue twice.
+        for handle in idle where handle.client.isIdle && !handle.isFlushDeferred { forget(handle) }
     }
 }

@@ -25,7 +25,7 @@ final class QueueSession: QueueSessionDelegate {
         case queueGone
     }
 
-    enum Got {
+    enum GetResult {
         case message(number: UInt64, DeliveryRecord, Bytes, remaining: UInt64)
         case empty
         case queueGone
@@ -48,7 +48,7 @@ final class QueueSession: QueueSessionDelegate {
     private var consumers: [UInt32: any QueueConsumer] = [:]
     private var hasIssuedGet = false
     /// A get for which the queue has reported a message whose body has not arrived yet.
-    private var pendingGet: (remaining: UInt64, answer: (Got) -> Void)?
+    private var pendingGet: (remaining: UInt64, answer: (GetResult) -> Void)?
     private var nextConsumer: UInt32 = 1
     /// Log messages about undeliverable messages are suppressed until this time.
     private var logSuppressedUntil = Instant.zero
@@ -130,7 +130,7 @@ final class QueueSession: QueueSessionDelegate {
     @inline(never)
     private func publishToSilentNode(_ body: UnsafeRawBufferPointer, tag: UInt64, _ watch: OwnerWatch) {
         let hasRoom = watch.hasRoom
-        guard hasRoom || !mayMissMessages else {
+        guard hasRoom || !mayDropMessages else {
             watch.noteMissedMessage()
             // A client that opens a channel per message still adds commands to open and close sessions.
             if handle.isOverfull { publisher.block(on: handle, size: 0) }
@@ -144,7 +144,7 @@ final class QueueSession: QueueSessionDelegate {
 
     /// Whether messages may be dropped because the queue's node is unreachable and the buffer is full. A publisher that
     /// expects confirms, or that credit can stop, waits instead.
-    var mayMissMessages: Bool {
+    var mayDropMessages: Bool {
         handle.ownerWatch?.isSilent == true && publisher.linkRound == nil && !publisher.isAnswered
             && !channel.connection.limitsPublishersByCredit
     }
@@ -253,7 +253,7 @@ final class QueueSession: QueueSessionDelegate {
         commits.whenDone(done)
     }
 
-    func get(autoAck: Bool, _ answer: @escaping (Got) -> Void) {
+    func get(autoAck: Bool, _ answer: @escaping (GetResult) -> Void) {
         hasIssuedGet = true
         // Pauses, delivery limits and the per-group limits of message groups do not apply to an operator.
         let isExempt =

@@ -41,23 +41,23 @@ final class SpoolRounds {
         let handles = due
         due = []
         for handle in handles {
-            guard let writer = handle.ownerWatch?.spool, let (pieces, offset) = writer.beginRound() else { continue }
+            guard let writer = handle.ownerWatch?.spool, let (chunks, offset) = writer.beginRound() else { continue }
             let isShared = round.isShared
-            let new = isShared ? Set(pieces.filter { numbers[$0] == nil }).map(\.count) : pieces.map(\.count)
-            let needed = new.reduce(0, +) + (isShared ? new.count * Spools.pieceOverhead : 0)
+            let new = isShared ? Set(chunks.filter { numbers[$0] == nil }).map(\.count) : chunks.map(\.count)
+            let needed = new.reduce(0, +) + (isShared ? new.count * Spools.chunkOverhead : 0)
             guard gateway.node.topology.spools.hasRoom(for: size + needed) else {
                 writer.endRound()
                 continue
             }
             size += needed
-            let indices = pieces.map { chunk in
+            let indices = chunks.map { chunk in
                 if let known = numbers[chunk] { return known }
                 numbers[chunk] = round.table.count
                 round.table.append(chunk)
                 return round.table.count - 1
             }
             round.handles.append(handle)
-            round.backlogs.append(SpoolAppend.Backlog(spool: writer.id, offset: offset, pieces: indices))
+            round.backlogs.append(SpoolAppend.Backlog(spool: writer.id, offset: offset, chunks: indices))
         }
         writeNext(of: round)
     }

@@ -55,7 +55,7 @@ final class SpoolWriter {
     }
 
     /// Returns the chunks of the messages that are not in the spool yet, and their offset in the spool.
-    func beginRound() -> (pieces: [Bytes], offset: Int)? {
+    func beginRound() -> (chunks: [Bytes], offset: Int)? {
         invariant(isWriting && round.isEmpty, "a writer is in one round at a time")
         round = waiting.sorted { $0.key < $1.key }.compactMap { session, confirm in
             handle.client.lastUnanswered(session).map { (session: session, last: $0, confirm: confirm) }
@@ -64,11 +64,11 @@ final class SpoolWriter {
         isWriting = !round.isEmpty
         guard isWriting else { return nil }
         let batches = handle.client.unansweredBatches(from: nextBatch)
-        let pieces = SpooledBatches.encode(batches, pieceLimit: Spools.pieceLimit)
+        let chunks = SpooledBatches.encode(batches, chunkLimit: Spools.chunkLimit)
         handle.markDirty()
         nextBatch = handle.client.openBatch
-        roundEnd = pieces.reduce(length) { $0 + $1.count }
-        guard roundEnd > SpoolWriter.lengthLimit else { return (pieces, length) }
+        roundEnd = chunks.reduce(length) { $0 + $1.count }
+        guard roundEnd > SpoolWriter.lengthLimit else { return (chunks, length) }
         endRound()
         return nil
     }

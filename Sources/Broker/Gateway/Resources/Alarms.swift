@@ -39,7 +39,7 @@ package final class Alarms {
     /// Records a measurement of this node, and reports to its peers when due. Call it a few times a second.
     package func observe(_ reading: ResourceReading) {
         let changed = monitor.observe(reading)
-        gateway.clientMemory.isShort = monitor.state.alarms.contains(.memory)
+        gateway.clientMemory.hasMemoryAlarm = monitor.state.alarms.contains(.memory)
         announce(changed)
         guard !changed.isEmpty || gateway.now - lastReport >= Alarms.reportInterval else { return }
         broadcastResources()
@@ -112,7 +112,7 @@ package final class Alarms {
         node.setAlarmedNodes(alarmedNodes)
         // An older node sends no key ceiling, so this node's ceiling is applied for that node's alarm too.
         let alarms = node.topology.isEnabled(.keyCeilings) ? [monitor.state.alarms] : Array(all.values)
-        if alarms.contains(where: { $0.contains(.memory) }) { KeyRelief.run(on: gateway) }
+        if alarms.contains(where: { $0.contains(.memory) }) { DeduplicationKeyLimiter.run(on: gateway) }
         setActive(ClusterAlarms(all, on: node.nodeID, clusterSize: node.topology.nodes.count))
     }
 
@@ -133,8 +133,8 @@ package final class Alarms {
     /// Aborts transactions that may keep this node's memory alarm raised. Their connections are not read, so their
     /// commits cannot arrive. Each round frees a sixteenth of the memory limit, divided among the loops, largest
     /// transaction first. Nothing is aborted if the node's transactions hold less than that sixteenth.
-    func relieveMemoryAlarm(now: Instant) {
-        guard gateway.clientMemory.isShort else {
+    func abortTransactionsForMemoryAlarm(now: Instant) {
+        guard gateway.clientMemory.hasMemoryAlarm else {
             nextAbort = nil
             return
         }
@@ -148,7 +148,7 @@ package final class Alarms {
             ($0.connection.isAlarmed || $0.connection.limitsPublishersByCredit) && size($0) > 0
                 && $0.publisher.pace.distribution == nil && !$0.hasLostClient
         }
-        let relief = gateway.configuration.resourceLimits.alarmRelief
+        let relief = gateway.configuration.resourceLimits.transactionAbortBytes
         var wanted = relief / max(1, gateway.configuration.eventLoops)
         guard gateway.clientMemory.transactionBytes >= relief, blocked.reduce(0, { $0 + size($1) }) >= wanted else {
             return

@@ -34,7 +34,7 @@ package final class ClientBudget {
 
     /// The bytes that are charged on all loops of the node.
     package var heldBytes: Int { memory.heldBytes }
-    package var isTight: Bool { memory.heldBytes > limit / 2 }
+    package var isUnderPressure: Bool { memory.heldBytes > limit / 2 }
     package var isExhausted: Bool { memory.heldBytes > limit }
 
     fileprivate func charge(_ change: Int) {

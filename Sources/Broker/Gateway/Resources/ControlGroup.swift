@@ -1,7 +1,7 @@
 /// A Linux control group that limits the process.
 package struct ControlGroup {
     let directory: String
-    let isSecondVersion: Bool
+    let isVersion2: Bool
 
     /// Returns the process's groups for a controller and their ancestors, because the limits of all of them apply.
     ///
@@ -10,15 +10,15 @@ package struct ControlGroup {
         (read("/proc/self/cgroup") ?? "").split(separator: "\n").flatMap { line -> [ControlGroup] in
             let parts = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
             guard parts.count == 3 else { return [] }
-            let isSecondVersion = parts[0] == "0" && parts[1].isEmpty
-            guard isSecondVersion || parts[1].split(separator: ",").contains(controller[...]) else { return [] }
-            let root = isSecondVersion ? "/sys/fs/cgroup" : "/sys/fs/cgroup/\(controller)"
+            let isVersion2 = parts[0] == "0" && parts[1].isEmpty
+            guard isVersion2 || parts[1].split(separator: ",").contains(controller[...]) else { return [] }
+            let root = isVersion2 ? "/sys/fs/cgroup" : "/sys/fs/cgroup/\(controller)"
             let names = parts[2].split(separator: "/")
             // In a container, the path may point outside the mounted hierarchy.
             let depth = names.contains("..") ? 0 : names.count
             return (0...depth).map { count in
                 let directory = ([root] + names.prefix(count).map(String.init)).joined(separator: "/")
-                return ControlGroup(directory: directory, isSecondVersion: isSecondVersion)
+                return ControlGroup(directory: directory, isVersion2: isVersion2)
             }
         }
     }
@@ -32,7 +32,7 @@ package struct ControlGroup {
     }
 
     private func quota(_ read: (String) -> String?) -> Int? {
-        let files = isSecondVersion ? ["cpu.max"] : ["cpu.cfs_quota_us", "cpu.cfs_period_us"]
+        let files = isVersion2 ? ["cpu.max"] : ["cpu.cfs_quota_us", "cpu.cfs_period_us"]
         let fields = files.flatMap { (read("\(directory)/\($0)") ?? "").split(whereSeparator: \.isWhitespace) }
         // Without a quota, the first field is `max` in version 2 and -1 in version 1.
         guard fields.count == 2, let time = Int(fields[0]), let period = Int(fields[1]), time > 0, period > 0 else {

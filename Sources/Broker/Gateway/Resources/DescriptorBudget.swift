@@ -12,7 +12,9 @@ package enum DescriptorBudget {
 
     /// Returns the descriptors to withhold so that the cluster can grow from 7 to 31 nodes. Each peer takes three, and
     /// one for each worker. The first 2,048 descriptors are never withheld.
-    package static func furtherPeers(limit: Int, workers: Int) -> Int { min(24 * (3 + workers), max(0, limit - 2_048)) }
+    package static func reserveForGrowth(limit: Int, workers: Int) -> Int {
+        min(24 * (3 + workers), max(0, limit - 2_048))
+    }
 
     /// Returns the maximum number of client connections, at least 1.
     ///

@@ -39,7 +39,7 @@ package struct QueueAlarms {
     ) throws(Refusal) -> Verdict {
         guard !gateway.alarms.active.scoped.isEmpty else { return .unaffected }
         let mqttStore = reachesBridge ? gateway.node.topology.mqttStore(vhost: connection.vhost)?.group : nil
-        guard connection.meetsAlarm(at: queues + [mqttStore].compactMap(\.self)), let reason = connection.alarmReason
+        guard connection.hitsAlarm(at: queues + [mqttStore].compactMap(\.self)), let reason = connection.alarmReason
         else { return .unaffected }
         let refusal = Refusal.unavailable("publishers are blocked: a node with a replica of the queue is \(reason)")
         guard connection.socketAdapter != nil else { throw refusal }

@@ -64,7 +64,7 @@ package struct ResourceLimits: Hashable, Sendable {
 
     /// The minimum for each quota below. Operators set a tiny memory limit to block publishers, which should not get
     /// them refused. Only the simulator lowers it, and not for transactions.
-    package var minShare = defaultMinQuota
+    package var minQuota = defaultMinQuota
     private static let defaultMinQuota = 16 << 20
     /// Room for one transaction of the largest size, with its bookkeeping.
     private static let largestTransaction: UInt64 = 320 << 20
@@ -77,17 +77,17 @@ package struct ResourceLimits: Hashable, Sendable {
     }
 
     /// The bytes of replies that the node's clients may leave unread: an eighth of the memory limit.
-    package var unreadReplies: Int { max(minShare, Int(clamping: memory / 8)) }
+    package var unreadReplies: Int { max(minQuota, Int(clamping: memory / 8)) }
 
     /// The bytes of buffered client output and unexecuted input on the node: a quarter of the memory limit.
-    package var clients: Int { max(minShare, Int(clamping: memory / 4)) }
+    package var clients: Int { max(minQuota, Int(clamping: memory / 4)) }
 
     /// The bytes of messages that the node's shovels and federation links may hold: an eighth of the memory limit.
-    package var links: Int { max(minShare, Int(clamping: memory / 8)) }
+    package var links: Int { max(minQuota, Int(clamping: memory / 8)) }
 
     /// The bytes of chunks that the node's stream readers may hold: a sixteenth of the memory limit, within bounds.
     var streamReaders: Int { min(max(Int(clamping: memory / 16), 8 << 20), 256 << 20) }
 
     /// The bytes of blocked transactions that are freed at a time while a memory alarm lasts: a sixteenth of the limit.
-    var alarmRelief: Int { max(minShare / 2, Int(clamping: memory / 16)) }
+    var transactionAbortBytes: Int { max(minQuota / 2, Int(clamping: memory / 16)) }
 }

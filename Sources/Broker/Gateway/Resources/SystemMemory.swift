@@ -8,7 +8,7 @@ package enum SystemMemory {
         var least = read("/proc/meminfo").flatMap(total)
         for group in ControlGroup.all(of: "memory", read) {
             // Above `memory.high`, the kernel throttles the process instead of killing it.
-            for file in group.isSecondVersion ? ["memory.max", "memory.high"] : ["memory.limit_in_bytes"] {
+            for file in group.isVersion2 ? ["memory.max", "memory.high"] : ["memory.limit_in_bytes"] {
                 // Version 2 reports `max` instead of a number if there is no limit.
                 guard let limit = read("\(group.directory)/\(file)").flatMap({ UInt64($0.trimmed) }), limit > 0 else {
                     continue

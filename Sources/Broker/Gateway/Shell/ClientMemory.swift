@@ -20,7 +20,7 @@ final class ClientMemory: Sendable {
     var keptBytes: Int { kept.load(ordering: .relaxed) }
 
     /// Whether this node's own memory alarm is raised.
-    var isShort: Bool {
+    var hasMemoryAlarm: Bool {
         get { alarm.load(ordering: .relaxed) }
         set { alarm.store(newValue, ordering: .relaxed) }
     }

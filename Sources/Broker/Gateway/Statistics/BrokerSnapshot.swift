@@ -82,7 +82,7 @@ package struct ConsumerSnapshot: Sendable {
     /// The acknowledgement timeout in milliseconds; nil for no limit.
     package var timeout: UInt64?
     package var unacknowledged = 0
-    package var pace = ConsumerPace()
+    package var pace = ConsumerRate()
     /// The ID by which its queue knows the consumer; nil at a stream.
     package var id: ConsumerID?
     /// The consumer's ID at a queue with a single active consumer; nil at other queues.

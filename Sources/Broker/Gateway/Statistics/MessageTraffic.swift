@@ -44,7 +44,7 @@ package struct MessageTraffic: Hashable, Sendable {
     /// Unroutable messages that were dropped because their publishers did not request a return.
     package var dropped: UInt64 = 0
     /// Dead letters that were dropped to break a dead-letter cycle.
-    package var circled: UInt64 = 0
+    package var droppedInCycle: UInt64 = 0
     /// Dead letters that all their target queues have confirmed.
     package var deadLettered: UInt64 = 0
     /// Dead letters that matched no queue. They are not part of `received` or `dropped`.
@@ -92,7 +92,7 @@ package struct MessageTraffic: Hashable, Sendable {
         sum.confirmed += more.confirmed
         sum.returned += more.returned
         sum.dropped += more.dropped
-        sum.circled += more.circled
+        sum.droppedInCycle += more.droppedInCycle
         sum.deadLettered += more.deadLettered
         sum.unroutableDeadLetters += more.unroutableDeadLetters
         sum.overflowed += more.overflowed

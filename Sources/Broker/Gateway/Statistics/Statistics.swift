@@ -12,7 +12,7 @@ package struct Statistics {
     /// The messages that asked for a delay in a form that has no effect.
     package internal(set) var ignoredDelays: UInt64 = 0
     var endedByVirtualHost: [Bytes: VirtualHostTraffic] = [:]
-    var exchanges = ExchangeTallies()
+    var exchanges = ExchangeCountTable()
     /// The body sizes of published messages in bytes, with RabbitMQ's histogram buckets.
     package var messageSizes = ByProtocol(
         repeating: BucketHistogram(bounds: [
@@ -56,7 +56,7 @@ extension GatewayLoop {
     }
 
     /// Returns and resets the per-exchange publish counters.
-    package func takeExchangeTallies() -> [ExchangeTally] { statistics.exchanges.take() }
+    package func takeExchangeCounts() -> [ExchangeCounts] { statistics.exchanges.take() }
 
     func takeSample() {
         guard now - statistics.newerSample.at >= GatewayLoop.sampleInterval else { return }

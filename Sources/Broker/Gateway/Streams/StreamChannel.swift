@@ -63,7 +63,7 @@ package final class StreamChannel {
             return .unavailable("there was no answer in time")
         }
         guard let stream = name.flatMap({ channel.access.topology.queue($0, vhost: channel.access.vhost) }),
-            waited >= StreamOutages.suspicionTime, operations(while: { true }).hasLog(stream)
+            waited >= StreamOutages.probeDelay, operations(while: { true }).hasLog(stream)
         else { return nil }
         outages.probe(stream.group)
         return outages.isUnavailable(stream) ? .outage(of: stream) : nil
@@ -71,7 +71,7 @@ package final class StreamChannel {
 
     /// Refuses a stream that has had no leader for a few seconds.
     package func checkAvailable(_ stream: QueueRecord) throws(Refusal) {
-        if outages.isUnavailable(stream) || writers[stream.group]?.session.isSetAside == true {
+        if outages.isUnavailable(stream) || writers[stream.group]?.session.ignoresBackPressure == true {
             throw .outage(of: stream)
         }
     }
@@ -152,8 +152,8 @@ package final class StreamChannel {
     }
 
     /// Whether a publisher's stream has a replica on an alarmed node, which then blocks the connection's publishes.
-    package func meetsAlarm(publisher id: UInt8) -> Bool {
-        channel.connection.meetsAlarm(at: publishers[id].map { [$0.stream.group] } ?? [])
+    package func hitsAlarm(publisher id: UInt8) -> Bool {
+        channel.connection.hitsAlarm(at: publishers[id].map { [$0.stream.group] } ?? [])
     }
 
     func beganBatch(_ publisher: StreamPublisher) {
@@ -260,7 +260,7 @@ package final class StreamChannel {
             guard (1...StreamCommand.nameLimit).contains(consumer.utf8.count) else {
                 throw .invalid("a consumer's name must be 1 to \(StreamCommand.nameLimit) bytes long")
             }
-            guard !writer(for: stream).session.isSetAside else { throw .outage(of: stream) }
+            guard !writer(for: stream).session.ignoresBackPressure else { throw .outage(of: stream) }
             writer(for: stream).session.perform(.storeOffset(name: consumer, offset: offset))
             answer(.success(()))
         }
@@ -319,7 +319,7 @@ package final class StreamChannel {
         else { return }
         outages.probe(stream.group)
         guard outages.isUnavailable(stream) else { return }
-        writer.session.setAside()
+        writer.session.suspendBackPressure()
         end(stream, reason: "it has no leader, and its backlog held up the connection's other streams")
         checkMemory()
     }

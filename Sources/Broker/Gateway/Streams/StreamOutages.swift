@@ -8,7 +8,7 @@ final class StreamOutages {
     /// Client libraries abandon a request after ten seconds.
     private static let threshold = Interval.seconds(4)
     /// How long a client's request or publish may be unanswered before its stream is probed.
-    static let suspicionTime = Interval.milliseconds(500)
+    static let probeDelay = Interval.milliseconds(500)
 
     private unowned let gateway: GatewayLoop
     private unowned let requests: StreamRequests
@@ -39,12 +39,12 @@ final class StreamOutages {
         guard let members = node.topology.queue(group: stream.group)?.members else { return false }
         let down = members.count { member in
             !node.isUp(member)
-                && gateway.messaging.silentSince[member].map { gateway.now - $0 >= Self.threshold } ?? false
+                && gateway.messaging.unreachableSince[member].map { gateway.now - $0 >= Self.threshold } ?? false
         }
         guard down > 0, 2 * down >= members.count else { return false }
         probe(stream.group)
         // In a partial partition, the leader may reach members that this node does not.
-        return down == members.count || probes[stream.group].map { gateway.now - $0 >= Self.suspicionTime } ?? false
+        return down == members.count || probes[stream.group].map { gateway.now - $0 >= Self.probeDelay } ?? false
     }
 }
 

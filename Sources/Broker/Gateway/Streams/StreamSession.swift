@@ -23,7 +23,7 @@ package final class StreamSession: QueueSessionDelegate {
     package var onEnd: ((End) -> Void)?
 
     /// Whether the connection is read although the stream is congested. The owner sends no messages meanwhile.
-    private(set) var isSetAside = false
+    private(set) var ignoresBackPressure = false
 
     let id: SessionID
     private let handle: QueueHandle
@@ -58,7 +58,7 @@ package final class StreamSession: QueueSessionDelegate {
     private func didSend() {
         guard isOpen else { return }
         handle.markDirty()
-        guard handle.client.isBlocked, !isSetAside else { return }
+        guard handle.client.isBlocked, !ignoresBackPressure else { return }
         channel.publisher.block(on: handle, size: 0)
         channel.connection.wake()
     }
@@ -66,8 +66,8 @@ package final class StreamSession: QueueSessionDelegate {
     var holdsReading: Bool { channel.publisher.isBlocked(on: handle) }
 
     /// Resumes reading the connection, until the stream makes progress again.
-    func setAside() {
-        isSetAside = true
+    func suspendBackPressure() {
+        ignoresBackPressure = true
         channel.publisher.unblock(from: handle)
     }
 
@@ -112,7 +112,7 @@ package final class StreamSession: QueueSessionDelegate {
     // MARK: Events
 
     func applied(through: UInt64) {
-        isSetAside = false
+        ignoresBackPressure = false
         onApplied?(through)
         while let first = waiting.first, first.sequence <= through {
             waiting.popFirst()

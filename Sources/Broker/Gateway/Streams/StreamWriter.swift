@@ -36,7 +36,7 @@ final class StreamWriter {
     }
 
     /// The unconfirmed bytes that count against reading the connection.
-    var activeBytes: Int { session.isSetAside ? 0 : pendingBytes }
+    var activeBytes: Int { session.ignoresBackPressure ? 0 : pendingBytes }
 
     func append(_ batch: borrowing StreamBatch, ids: [ClosedRange<UInt64>], of publisher: StreamPublisher) {
         let sequence = session.append(batch)

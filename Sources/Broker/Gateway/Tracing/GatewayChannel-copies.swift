@@ -5,12 +5,12 @@ import Topology
 
 /// RabbitMQ's firehose tracer: copies published and delivered messages to `amq.rabbitmq.trace`.
 extension GatewayChannel {
-    func copyPublish(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) {
+    func copyPublishToFirehose(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) {
         let queues = targets.compactMap { if case .queue(let session) = $0 { session.handle.group } else { nil } }
-        connection.copyPublish(publisher.head, body, to: queues, channel: number)
+        connection.copyPublishToFirehose(publisher.head, body, to: queues, channel: number)
     }
 
-    func copyDelivery(_ envelope: MessageView, from queue: String, redelivered: Bool) {
+    func copyDeliveryToFirehose(_ envelope: MessageView, from queue: String, redelivered: Bool) {
         let name = String(decoding: envelope.exchange, as: UTF8.self)
         // Copying the delivery of a trace copy would cause an endless loop.
         guard name != GatewayConnection.traceExchange else { return }
@@ -25,7 +25,7 @@ extension GatewayChannel {
 extension GatewayConnection {
     fileprivate static let traceExchange = "amq.rabbitmq.trace"
 
-    func copyPublish(
+    func copyPublishToFirehose(
         _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, to queues: [GroupID], channel: UInt16
     ) {
         let names = queues.compactMap { gateway.node.topology.queue(group: $0).map { FieldValue.string($0.name) } }
@@ -45,7 +45,7 @@ extension GatewayConnection {
     ) {
         // A resource alarm blocks publishing, which includes trace copies.
         guard gateway.alarms.active.isEmpty else { return }
-        gateway.notices.publish(to: GatewayConnection.traceExchange, in: vhost, key: event, body) {
+        gateway.internalPublisher.publish(to: GatewayConnection.traceExchange, in: vhost, key: event, body) {
             var headers: FieldTable = [
                 "exchange_name": .string(exchange),
                 "routing_keys": .array([.longString(Bytes(copying: key))]),

@@ -49,7 +49,7 @@ extension GatewayChannel {
 
     /// Records how the current publish was routed, and copies it to the firehose if that is enabled.
     func noteReceived(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) {
-        if gateway.tracing.isCopying(access.vhost) { copyPublish(targets, body) }
+        if gateway.tracing.isFirehoseOn(access.vhost) { copyPublishToFirehose(targets, body) }
         guard let trace = publisher.publish.trace else { return }
         if targets.isEmpty { note(trace, .unrouted) }
         for case .queue(let session) in targets {
@@ -73,11 +73,13 @@ extension GatewayChannel {
         }
     }
 
-    /// Records a delivery. The call is needed only for a message with headers, or while `Tracing.isCopying`.
+    /// Records a delivery. The call is needed only for a message with headers, or while `Tracing.isFirehoseOn`.
     ///
     /// - Parameter tag: the delivery tag; nil if the client will not acknowledge the message.
     package func noteDelivery(_ envelope: MessageView, from queue: String, tag: UInt64?, redelivered: Bool) {
-        if gateway.tracing.isCopying(access.vhost) { copyDelivery(envelope, from: queue, redelivered: redelivered) }
+        if gateway.tracing.isFirehoseOn(access.vhost) {
+            copyDeliveryToFirehose(envelope, from: queue, redelivered: redelivered)
+        }
         guard let trace = envelope.trace else { return }
         note(trace, .delivered, at: queue)
         if let tag { traced.append(TracedMessages.Delivery(tag: tag, trace: trace, queue: queue)) }

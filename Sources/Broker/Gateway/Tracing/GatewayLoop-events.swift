@@ -12,9 +12,11 @@ extension GatewayLoop {
 
     /// Publishes an event with the current time as its timestamp.
     func announce(_ event: String, _ details: () -> FieldTable) {
-        guard notices.hasEventSubscribers else { return }
+        guard internalPublisher.hasEventSubscribers else { return }
         let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
-        notices.publish(to: GatewayLoop.eventExchange, in: configuration.eventVirtualHost, key: event, nothing) {
+        internalPublisher.publish(
+            to: GatewayLoop.eventExchange, in: configuration.eventVirtualHost, key: event, nothing
+        ) {
             let time = node.wallTime.milliseconds
             var headers = details()
             headers["timestamp_in_ms"] = .int64(Int64(clamping: time))
@@ -29,7 +31,9 @@ extension GatewayLoop {
 
     /// Publishes the events for metadata changes, if this is the main event loop of the metadata leader.
     func announce(_ changes: [TopologyChange]) {
-        guard isMainLoop, notices.hasEventSubscribers, node.leader(of: .topology).node == node.nodeID else { return }
+        guard isMainLoop, internalPublisher.hasEventSubscribers, node.leader(of: .topology).node == node.nodeID else {
+            return
+        }
         for event in changes.flatMap({ MetadataEvent.events(of: $0) }) {
             announce(event.name) { event.headers }
         }

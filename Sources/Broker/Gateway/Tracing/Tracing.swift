@@ -14,7 +14,7 @@ package struct Tracing {
     private var sinceLastSample: UInt64 = 0
     private var firehoseHosts: Set<Bytes> = []
     /// Whether the firehose tracer is on for any virtual host.
-    package private(set) var isCopying = false
+    package private(set) var isFirehoseOn = false
 
     mutating func follow(_ topology: Topology) {
         if case .int(let number)? = topology.parameter(Topology.traceIntervalParameter)?.value {
@@ -23,10 +23,10 @@ package struct Tracing {
             interval = 0
         }
         firehoseHosts = topology.firehoseVirtualHosts
-        isCopying = !firehoseHosts.isEmpty
+        isFirehoseOn = !firehoseHosts.isEmpty
     }
 
-    func isCopying(_ vhost: String) -> Bool { isCopying && firehoseHosts.contains(Bytes(vhost)) }
+    func isFirehoseOn(_ vhost: String) -> Bool { isFirehoseOn && firehoseHosts.contains(Bytes(vhost)) }
 
     /// Counts a publish, and returns whether it is sampled for tracing.
     mutating func isDue() -> Bool {

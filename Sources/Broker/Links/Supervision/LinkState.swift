@@ -23,7 +23,7 @@ struct LinkState {
 
     /// Stores a value by compare-and-swap against this node's metadata. `done` gets whether it is known to be stored.
     func store(_ value: TopologyValue?, on node: any BrokerNode, done: @escaping (Bool) -> Void) {
-        let basis = TopologyBasis.parameter(name: key, self.value(in: node.topology))
+        let basis = TopologyPrecondition.parameter(name: key, self.value(in: node.topology))
         node.propose(.ifUnchanged(basis, .setParameter(name: key, value))) { done((try? $0.get()) == .done) }
     }
 }

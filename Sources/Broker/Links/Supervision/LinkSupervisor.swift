@@ -187,7 +187,7 @@ package final class LinkSupervisor {
     /// Whether a slot's node is unresponsive, but may only be paused and still has its lease. Moving its links would
     /// redeliver the messages that they hold.
     private func mayStillRun(_ slot: Int) -> Bool {
-        guard let runner = placement[slot], let since = context.gateway.messaging.silentSince[runner.node] else {
+        guard let runner = placement[slot], let since = context.gateway.messaging.unreachableSince[runner.node] else {
             return false
         }
         return context.now - since < LinkSupervisor.lease && !node.hasEnded(runner.node)

@@ -76,7 +76,7 @@ package struct SavedLinkState: Sendable {
                 }
             }
             let state = LinkState(shovel: shovel.parameter.token)
-            let basis = TopologyBasis.parameter(name: state.key, state.value(in: topology))
+            let basis = TopologyPrecondition.parameter(name: state.key, state.value(in: topology))
             return .store(.ifUnchanged(basis, .setParameter(name: state.key, position.stored)))
         }
     }

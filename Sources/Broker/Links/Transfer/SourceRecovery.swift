@@ -38,7 +38,7 @@ struct SourceRecovery {
             return window.resetSource()
         }
         if !oldest.isKept { remaining += window.count + unread }
-        window.resetSourceKeepingEndangered()
+        window.resetSourceKeepingAtRisk()
     }
 
     mutating func received(_ messages: [LinkMessage]) {

@@ -169,7 +169,7 @@ package struct TransferWindow {
 
     /// As `resetSource`, but keeps the oldest unconfirmed message, and those that were redeliveries, because this
     /// failure may have taken them over the source's delivery limit.
-    package mutating func resetSourceKeepingEndangered() {
+    package mutating func resetSourceKeepingAtRisk() {
         var kept: [LinkMessage] = []
         for index in 0..<slots.count where slots[index].state != .confirmed {
             if kept.isEmpty || messages[index].isRedelivered { kept.append(messages[index]) }

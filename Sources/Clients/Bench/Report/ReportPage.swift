@@ -15,9 +15,9 @@ package struct ReportPage: Sendable {
         self.isClean = isClean
     }
 
-    package mutating func figures(_ figures: [KeyFigure]) {
+    package mutating func metrics(_ metrics: [KeyMetric]) {
         body.add("<div class=\"figures\">")
-        for metric in figures {
+        for metric in metrics {
             guard metric.values.isEmpty else {
                 body.add("<div>\(metric.label)")
                 for (run, value) in metric.values { body.add("<p><b>\(value)</b> <span>\(run)</span></p>") }
@@ -106,10 +106,10 @@ package struct ReportPage: Sendable {
     }
 
     /// - Parameter facts: the broker and the load, for the last section.
-    package consuming func html(facts: [(name: String, value: String)], environment: RunEnvironment) -> String {
+    package consuming func html(runInfo: [(name: String, value: String)], environment: RunEnvironment) -> String {
         section("Conditions")
         var conditions: Markup = ""
-        for row in facts + environment.facts { conditions.add("<dt>\(row.name)</dt><dd>\(row.value)</dd>\n") }
+        for row in runInfo + environment.runInfo { conditions.add("<dt>\(row.name)</dt><dd>\(row.value)</dd>\n") }
         let page: Markup = """
             <!doctype html>
             <html lang="en"><head><meta charset="utf-8">

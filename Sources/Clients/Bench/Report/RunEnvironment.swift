@@ -28,7 +28,7 @@ package struct RunEnvironment: Sendable {
             "Linux \(firstWord("/proc/sys/kernel/osrelease")), load average \(firstWord("/proc/loadavg")) at the start"
     }
 
-    var facts: [(name: String, value: String)] {
+    var runInfo: [(name: String, value: String)] {
         [("Measured by", tool), ("Date", date), ("Client machine", hardware), ("System", system)]
     }
 

@@ -75,7 +75,7 @@ package struct RunComparison: Sendable {
     package func html(_ environment: RunEnvironment) -> String {
         var page = ReportPage(
             title: "Comparison", result: result, isClean: runs.allSatisfy { $0.lost == 0 && !$0.hasFailed })
-        page.figures(metricRows[1...3].map { KeyFigure($0[0], values: Array(zip(runs.map(\.name), $0.dropFirst()))) })
+        page.metrics(metricRows[1...3].map { KeyMetric($0[0], values: Array(zip(runs.map(\.name), $0.dropFirst()))) })
         if !effects.isEmpty {
             page.charts([
                 .outages("The outage after each fault", effects.map { ("\($0.fault), \($0.run)", 0, $0.time) })
@@ -98,6 +98,6 @@ package struct RunComparison: Sendable {
             it is the longest outage with that cause.
             """)
         page.table(conditionRows(thatDiffer: false))
-        return page.html(facts: [], environment: environment)
+        return page.html(runInfo: [], environment: environment)
     }
 }

@@ -20,14 +20,14 @@ struct DeclarationProbe: Sendable {
     private static let exchange = "amq.direct"
 
     private let request: Request
-    private let board: TrialBoard
+    private let board: TrialState
     private let addresses: [ClientSettings]
     private let eventLoop: any EventLoop
     private var channel: AMQPChannel?
     /// For each step that has not succeeded yet, the time of its first attempt.
     private var waitingSince: [ClientWaits.Kind: Instant] = [:]
 
-    init(_ request: Request, board: TrialBoard, addresses: [ClientSettings], eventLoop: any EventLoop) {
+    init(_ request: Request, board: TrialState, addresses: [ClientSettings], eventLoop: any EventLoop) {
         self.request = request
         self.board = board
         self.addresses = addresses

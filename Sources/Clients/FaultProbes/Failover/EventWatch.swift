@@ -26,7 +26,7 @@ actor EventWatch {
     }
 
     /// Whether all surviving nodes report that every queue has a leader.
-    func isAllLed() async throws -> Bool {
+    func allHaveLeaders() async throws -> Bool {
         for node in survivors where try await fetchEvents(node, after: .max).leaderless > 0 { return false }
         return true
     }

@@ -5,7 +5,7 @@ import Primitives
 /// An earlier run, decoded from its JSON report, with which the current run is compared.
 package struct FailoverBaseline: Decodable, Sendable {
     /// The percentiles of one metric, in milliseconds.
-    package struct Figures: Decodable, Sendable {
+    package struct Percentiles: Decodable, Sendable {
         /// The number of trials.
         package var n: Int
         package var p50: Double
@@ -15,9 +15,9 @@ package struct FailoverBaseline: Decodable, Sendable {
     /// The metrics that are compared.
     package struct Summary: Decodable, Sendable {
         /// Nil if no trial recovered.
-        package var unavailability_ms: Figures?
+        package var unavailability_ms: Percentiles?
         /// The time until all queues had leaders; nil without an observer.
-        package var all_led_ms: Figures?
+        package var all_led_ms: Percentiles?
     }
 
     /// How the nodes of a local cluster were connected.
@@ -68,7 +68,7 @@ package struct FailoverBaseline: Decodable, Sendable {
     }
 
     /// - Throws: `invalidOption` if the conditions differ, or no trial of this run recovered.
-    fileprivate func percentiles(comparableWith options: FailoverOptions) throws(BenchError) -> Figures {
+    fileprivate func percentiles(comparableWith options: FailoverOptions) throws(BenchError) -> Percentiles {
         func rate(_ interval: Double) -> String { (1_000 / interval).fixed(2).replacing(".00", with: "") }
         let (before, now) = (interval_ms.fixed(3), options.interval.inMilliseconds.fixed(3))
         let pairs = [
@@ -183,7 +183,7 @@ package struct FailoverComparison: Sendable {
     }
 
     private static func lines(
-        _ name: String, _ before: FailoverBaseline.Figures, _ now: Spread, _ tolerance: Tolerance
+        _ name: String, _ before: FailoverBaseline.Percentiles, _ now: Spread, _ tolerance: Tolerance
     ) -> [Line] {
         func limit(_ value: Double, _ times: Double) -> Double {
             value * (1 + tolerance.percent * times / 100) + tolerance.floor * times * times

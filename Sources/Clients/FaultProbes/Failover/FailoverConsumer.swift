@@ -7,7 +7,7 @@ import Primitives
 /// Consumes a queue or a topic with one acknowledgement for each message, or reads a stream. It lives on its event
 /// loop.
 final class FailoverConsumer: @unchecked Sendable {
-    private let board: TrialBoard
+    private let board: TrialState
     let client: any ProbeClient
 
     private(set) var isReady = false
@@ -17,7 +17,7 @@ final class FailoverConsumer: @unchecked Sendable {
 
     /// - Parameter isReplay: rereads all messages after the trial; these deliveries are checked but not timed.
     init(
-        board: TrialBoard, addresses: [ClientSettings], options: FailoverOptions, isReplay: Bool = false,
+        board: TrialState, addresses: [ClientSettings], options: FailoverOptions, isReplay: Bool = false,
         eventLoop: any EventLoop
     ) {
         self.board = board

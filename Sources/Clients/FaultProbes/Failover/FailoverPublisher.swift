@@ -38,7 +38,7 @@ final class FailoverPublisher: @unchecked Sendable {
     static let retryMilliseconds: Int64 = 5
 
     private let eventLoop: any EventLoop
-    private let board: TrialBoard
+    private let board: TrialState
     private let route: PublishRoute
     private let interval: Interval
     /// The number of messages that are sent at once at the start.
@@ -64,7 +64,7 @@ final class FailoverPublisher: @unchecked Sendable {
     private(set) var connections = 0
 
     init(
-        board: TrialBoard, addresses: [ClientSettings], options: FailoverOptions, headStart: UInt64 = 0,
+        board: TrialState, addresses: [ClientSettings], options: FailoverOptions, headStart: UInt64 = 0,
         eventLoop: any EventLoop
     ) throws(ClientError) {
         self.headStart = headStart

@@ -10,7 +10,7 @@ extension FailoverSuiteReport {
     /// The report as a self-contained HTML page. Its size does not grow beyond the first 50 trials of each run.
     package func html(_ environment: RunEnvironment) -> String {
         var page = ReportPage(title: "Failover report", result: result, isClean: hasPassed)
-        page.figures(keyFigures)
+        page.metrics(keyMetrics)
         page.charts([outageChart])
         if let overloadWarning { page.warning(overloadWarning) }
         if let buildRemark, runs[0].server.isSlowBuild { page.paragraph(buildRemark) }
@@ -40,7 +40,7 @@ extension FailoverSuiteReport {
             }
             add(run, to: &page)
         }
-        return page.html(facts: facts, environment: environment)
+        return page.html(runInfo: runInfo, environment: environment)
     }
 
     /// The summary and the distribution of each run as an SVG document.
@@ -53,17 +53,17 @@ extension FailoverSuiteReport {
         return Chart.document(heading: [result, buildRemark].compactMap(\.self).joined(separator: " "), charts)
     }
 
-    private var facts: [(name: String, value: String)] {
-        var facts: [(name: String, value: String)] = []
+    private var runInfo: [(name: String, value: String)] {
+        var runInfo: [(name: String, value: String)] = []
         for run in clusters.map({ $0[0] }) {
             let nodes = run.options.addresses.map { "\($0)" }.joined(separator: ", ")
-            facts.append((run.options.isCompared ? "Compared with" : "Broker", "\(run.server.text) at \(nodes)"))
+            runInfo.append((run.options.isCompared ? "Compared with" : "Broker", "\(run.server.text) at \(nodes)"))
         }
         for target in FailoverTarget.allCases {
             guard let run = runs.first(where: { $0.options.target == target }) else { continue }
-            facts.append(("Load", run.options.loadDescription))
+            runInfo.append(("Load", run.options.loadDescription))
         }
-        return facts + [("Conditions", runs[0].options.conditions)]
+        return runInfo + [("Conditions", runs[0].options.conditions)]
     }
 
     // MARK: Summary

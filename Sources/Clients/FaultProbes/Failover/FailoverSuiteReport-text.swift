@@ -15,7 +15,7 @@ extension FailoverSuiteReport {
     ///
     /// - Parameter hasDetails: adds the content of the HTML page's collapsed sections.
     package func text(hasDetails: Bool) -> String {
-        var lines = [keyFigures.text]
+        var lines = [keyMetrics.text]
         if runs.count > 1 || hasDetails || trialCount >= 10 {
             let hasStages = runs.contains { $0.medianStages != nil }
             lines += ["", "Failover time in ms" + (hasStages ? "; the three stages add up to the median:" : ":")]

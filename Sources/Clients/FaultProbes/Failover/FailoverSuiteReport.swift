@@ -117,7 +117,7 @@ package struct FailoverSuiteReport: Sendable {
     var trialCount: Int { runs.reduce(0) { $0 + $1.trials.count } }
 
     /// The headline metrics of the cluster under test. A compared cluster's values appear in their notes.
-    var keyFigures: [KeyFigure] {
+    var keyMetrics: [KeyMetric] {
         let (own, other) = (clusters[0], clusters.dropFirst().first)
         func times(_ runs: [FailoverReport]) -> String {
             let medians = Set(runs.compactMap(\.unavailability?.median))

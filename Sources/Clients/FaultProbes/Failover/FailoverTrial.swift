@@ -12,7 +12,7 @@ final class FailoverTrial: @unchecked Sendable {
     private let options: FailoverOptions
     private let eventLoop: any EventLoop
     private let progress: @Sendable (FailoverProgress) -> Void
-    private let board: TrialBoard
+    private let board: TrialState
     /// The queue whose leader gets the fault, or the name of the MQTT store's Raft group.
     private let queue: String
     /// The node that may be down because of this trial's fault.
@@ -32,7 +32,7 @@ final class FailoverTrial: @unchecked Sendable {
         self.eventLoop = eventLoop
         let name = "failover-\(String(run, radix: 16))-\(number)"
         queue = options.target == .mqtt ? "amq.mqtt-store" : name
-        board = TrialBoard(queue: name, run: run &+ UInt32(number), bodySize: options.bodySize, target: options.target)
+        board = TrialState(queue: name, run: run &+ UInt32(number), bodySize: options.bodySize, target: options.target)
         report = FailoverTrialReport(number: number, queue: queue)
         report.fault = options.fault
         report.target = options.target
@@ -254,7 +254,7 @@ final class FailoverTrial: @unchecked Sendable {
     private func awaitLeaders(_ watch: EventWatch?) async throws {
         guard let watch, options.idleQueues > 0 else { return }
         let deadline = Instant.now() + Interval(inSeconds: options.maximumOutage)
-        while try await !watch.isAllLed() {
+        while try await !watch.allHaveLeaders() {
             guard Instant.now() < deadline else {
                 report.problems.append("some queues had no leader after \(limitText)")
                 return

@@ -9,7 +9,7 @@ final class MessageHolder: @unchecked Sendable {
     private let capacity: UInt16
     private var count = 0
 
-    init(board: TrialBoard, count capacity: UInt16, address: ClientSettings, eventLoop: any EventLoop) {
+    init(board: TrialState, count capacity: UInt16, address: ClientSettings, eventLoop: any EventLoop) {
         self.capacity = capacity
         client = AMQPProbeClient(
             addresses: [address], retryMilliseconds: FailoverPublisher.retryMilliseconds, eventLoop: eventLoop)

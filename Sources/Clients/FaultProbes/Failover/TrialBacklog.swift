@@ -8,7 +8,7 @@ import Primitives
 /// queue, declared through the node that will fail. Some are unacknowledged, and the newest are confirmed just before
 /// the fault.
 final class TrialBacklog: Sendable {
-    let board: TrialBoard
+    let board: TrialState
     private let options: FailoverOptions
     private let eventLoop: any EventLoop
     private let queue: QueueSet
@@ -18,14 +18,14 @@ final class TrialBacklog: Sendable {
 
     /// - Parameter trial: the shared state of the measured queue.
     init(
-        beside trial: TrialBoard, leader: Int, options trialOptions: FailoverOptions, eventLoop: any EventLoop
+        beside trial: TrialState, leader: Int, options trialOptions: FailoverOptions, eventLoop: any EventLoop
     ) throws(ClientError) {
         var options = trialOptions
         options.target = .queue
         options.interval = max(.milliseconds(10), options.interval * 10)
         self.options = options
         self.eventLoop = eventLoop
-        board = TrialBoard(queue: trial.backlogQueue, run: ~trial.run, bodySize: options.bodySize, target: .queue)
+        board = TrialState(queue: trial.backlogQueue, run: ~trial.run, bodySize: options.bodySize, target: .queue)
         let route = TrialRoute(options, leader: leader)
         queue = QueueSet(
             names: [board.queue], addresses: route.all("backlog"),
@@ -51,7 +51,7 @@ final class TrialBacklog: Sendable {
             publisher.startTraffic()
             holder.client.start()
         }.get()
-        let isFilled = try await board.wait(on: eventLoop, patience: 30) { [self] in
+        let isFilled = try await board.wait(on: eventLoop, timeout: 30) { [self] in
             board.ledger.confirmedCount >= options.backlogCount && holder.isFull
         }
         guard !isFilled else { return }
@@ -68,7 +68,7 @@ final class TrialBacklog: Sendable {
             holder.client.close()
             reader.client.start()
         }.get()
-        _ = try await board.wait(on: eventLoop, patience: options.drainTimeout) { [board] in board.ledger.isComplete }
+        _ = try await board.wait(on: eventLoop, timeout: options.drainTimeout) { [board] in board.ledger.isComplete }
         return try await eventLoop.submit { [self] in clients.compactMap(\.violation) }.get()
     }
 

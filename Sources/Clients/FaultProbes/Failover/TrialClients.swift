@@ -41,7 +41,7 @@ struct TrialRoute {
 
 /// The clients of the measured queue.
 final class TrialClients: @unchecked Sendable {
-    private let board: TrialBoard
+    private let board: TrialState
     private let options: FailoverOptions
     private let eventLoop: any EventLoop
     private let publisher: FailoverPublisher
@@ -53,7 +53,7 @@ final class TrialClients: @unchecked Sendable {
     private let probes: [DeclarationProbe]
     private var probing: Task<Void, Never>?
 
-    init(board: TrialBoard, leader: Int, options: FailoverOptions, eventLoop: any EventLoop) throws(ClientError) {
+    init(board: TrialState, leader: Int, options: FailoverOptions, eventLoop: any EventLoop) throws(ClientError) {
         self.board = board
         self.options = options
         self.eventLoop = eventLoop
@@ -122,7 +122,7 @@ final class TrialClients: @unchecked Sendable {
             publisher.stop()
             replay?.client.start()
         }.get()
-        _ = try await board.wait(on: eventLoop, patience: options.drainTimeout) { [board] in board.ledger.isComplete }
+        _ = try await board.wait(on: eventLoop, timeout: options.drainTimeout) { [board] in board.ledger.isComplete }
     }
 
     /// Closes the clients, and adds their results to a report.

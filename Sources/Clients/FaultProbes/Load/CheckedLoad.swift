@@ -132,7 +132,7 @@ package final class CheckedLoad: @unchecked Sendable {
     }
 
     /// Why the load makes no progress, if that is known.
-    var obstacle: String? {
+    var blockingReason: String? {
         if isRefused { return "the broker refuses the messages" }
         if publisher.channel == nil { return publisher.lastError }
         return consumer.hasReceived && consumer.client.channel != nil ? nil : consumer.client.lastError

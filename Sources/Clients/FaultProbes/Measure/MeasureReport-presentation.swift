@@ -47,7 +47,7 @@ extension MeasureReport {
         return seconds < 600 ? "\(seconds.fixed(0)) s" : "\((seconds / 60).fixed(0)) min"
     }
 
-    private var keyFigures: [KeyFigure] {
+    private var keyMetrics: [KeyMetric] {
         var basis = "no wait reached \(options.minimumOutage.phrase)"
         if let spread = Spread(log.outages.map(\.length)) {
             basis = log.count == 1 ? "one outage" : "worst of \(log.count.grouped) outages"
@@ -70,7 +70,7 @@ extension MeasureReport {
             remarks.append(
                 "This program was itself held up for as long as \(ownPause.phrase), which counts as no outage.")
         }
-        if unchecked > 0, let obstacle { remarks.append("The clients' last error was: \(obstacle).") }
+        if unchecked > 0, let blockingReason { remarks.append("The clients' last error was: \(blockingReason).") }
         if !leftQueues.isEmpty {
             remarks.append(
                 "The broker deletes \(leftQueues.listed()) after \((LoadQueue.expiry.inSeconds / 60).fixed(0)) minutes "
@@ -81,7 +81,7 @@ extension MeasureReport {
 
     /// The summary for a terminal. The caller prints `verdictText` after it.
     package var text: String {
-        ([keyFigures.text] + (remarks.isEmpty ? [] : [""]) + remarks.map { TerminalText.wrap($0) }).joined(
+        ([keyMetrics.text] + (remarks.isEmpty ? [] : [""]) + remarks.map { TerminalText.wrap($0) }).joined(
             separator: "\n")
     }
 
@@ -119,7 +119,7 @@ extension MeasureReport {
 
     package func html(_ environment: RunEnvironment) -> String {
         var page = ReportPage(title: "Measurement", result: result, isClean: isClean)
-        page.figures(keyFigures)
+        page.metrics(keyMetrics)
         page.charts([.timeline("Faults and outages from \(timeOfDay(start).dropLast(4))", timeline)])
         for remark in remarks where remark != server.buildRemark || server.isSlowBuild { page.paragraph(remark) }
         addOutages(to: &page)
@@ -127,13 +127,13 @@ extension MeasureReport {
             [(server.name, account)],
             explanation: "A message is lost if the broker confirmed it, and then delivered later ones but not this one."
         )
-        var facts = [
+        var runInfo = [
             ("Broker", "\(server.text) at \(options.addresses.map { "\($0)" }.joined(separator: ", "))"),
             ("Load", "One publisher with confirms and one consumer on a quorum queue; \(options.loadDescription)."),
             ("Patience", "A client tries the next address after \(options.patience.phrase) without an answer."),
         ]
-        if let failureTimeout { facts.append(("cluster.failure_timeout", "\(failureTimeout.grouped) ms")) }
-        return page.html(facts: facts, environment: environment)
+        if let failureTimeout { runInfo.append(("cluster.failure_timeout", "\(failureTimeout.grouped) ms")) }
+        return page.html(runInfo: runInfo, environment: environment)
     }
 
     private func addOutages(to page: inout ReportPage) {

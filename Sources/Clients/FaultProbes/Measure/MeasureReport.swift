@@ -18,7 +18,7 @@ package struct MeasureReport: Sendable {
     /// Confirmed messages that the final drain could not check.
     package private(set) var unchecked: UInt64 = 0
     /// Why the load made no progress at the end.
-    var obstacle: String?
+    var blockingReason: String?
     /// Queues that could not be deleted, and will expire.
     var leftQueues: [String] = []
     /// The exit status of the user's command; nil if there was none, or if the measurement ended it.

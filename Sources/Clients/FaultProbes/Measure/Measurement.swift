@@ -97,16 +97,20 @@ package final class Measurement: @unchecked Sendable {
         try await eventLoop.submit { [self] in for load in loads { load.start() } }.get()
         let began = Instant.now()
         while true {
-            let (isFilled, obstacle) = try await eventLoop.submit { [self] () -> (Bool, String?) in
+            let (isFilled, blockingReason) = try await eventLoop.submit { [self] () -> (Bool, String?) in
                 let now = Instant.now()
                 // Time the measured queue from the start: it gets confirms even if its consumer is refused.
                 let stalled = loads.first {
                     !$0.isFilled && now - ($0 === loads[0] ? began : $0.lastConfirm) > Self.setupTimeout
                 }
-                return (loads.allSatisfy(\.isFilled), stalled.map { $0.obstacle ?? "the broker does not confirm" })
+                return (
+                    loads.allSatisfy(\.isFilled), stalled.map { $0.blockingReason ?? "the broker does not confirm" }
+                )
             }.get()
             if isFilled { return }
-            if let obstacle { throw BenchError.setupFailed("the load got no messages through: \(obstacle)") }
+            if let blockingReason {
+                throw BenchError.setupFailed("the load got no messages through: \(blockingReason)")
+            }
             if host.isInterrupted() { throw CancellationError() }
             try await pause(seconds: 0.01)
         }
@@ -199,7 +203,7 @@ package final class Measurement: @unchecked Sendable {
         (loads[0].onWait, loads[0].onConfirm) = ({ _ in }, { _, _ in })
         for load in loads {
             report.add(load.finish().totals, sent: load.sent)
-            report.obstacle = report.obstacle ?? load.obstacle
+            report.blockingReason = report.blockingReason ?? load.blockingReason
         }
         return report
     }

@@ -8,10 +8,10 @@ import Primitives
 final class DeadLetterConsumer: @unchecked Sendable {
     private static let prefetch: UInt16 = 200
 
-    private let board: StormBoard
+    private let board: StormState
     let client: AMQPProbeClient
 
-    init(board: StormBoard, options: StormOptions, eventLoop: any EventLoop) {
+    init(board: StormState, options: StormOptions, eventLoop: any EventLoop) {
         self.board = board
         client = AMQPProbeClient(storm: options.addresses, first: 0, name: "storm dead letters", eventLoop: eventLoop)
         client.onOpen = { self.consume(on: $0) }

@@ -25,9 +25,9 @@ package struct Storm: Sendable {
 
     private func run(on eventLoop: any EventLoop) async throws -> StormReport {
         let run = UInt32.random(in: 0...UInt32.max)
-        let director = StormDirector(commands: options.commands, nodes: options.addresses.count)
+        let director = FaultInjector(commands: options.commands, nodes: options.addresses.count)
         try await director.prepare(for: options.faults)
-        let board = StormBoard(run: run, options: options)
+        let board = StormState(run: run, options: options)
         let queues = board.queueSet(options.addresses)
         let workers = MetadataWorkers(options: options, run: run, eventLoop: eventLoop)
         var created: StormClients?
@@ -72,7 +72,7 @@ package struct Storm: Sendable {
         }
     }
 
-    private func runRounds(_ director: StormDirector, _ clients: StormClients, into report: inout StormReport)
+    private func runRounds(_ director: FaultInjector, _ clients: StormClients, into report: inout StormReport)
         async throws
     {
         var plan = StormPlan(seed: options.seed, kinds: options.faults, nodes: options.addresses.count)
@@ -92,7 +92,7 @@ package struct Storm: Sendable {
                 ended = Instant.now() - start
                 // After a cancellation the fault commands fail, which must not be reported as a problem.
                 try Task.checkCancellation()
-                injected = zip(round.faults, results).filter { $1.wasMade }.map(\.0)
+                injected = zip(round.faults, results).filter { $1.wasInjected }.map(\.0)
                 for case (let fault, (_, let problem?)) in zip(round.faults, results) {
                     report.problems.append("\(fault.text): \(problem)")
                 }
@@ -111,7 +111,7 @@ package struct Storm: Sendable {
             var record = StormRoundRecord(faults: names, began: began, ended: ended, outage: longest.gap.length)
             record.label = injected.isEmpty ? names : injected.map(\.label).joined(separator: " + ")
             record.outageBegan = longest.gap.began - start
-            report.history.append(record)
+            report.roundRecords.append(record)
             logProgress(note(longest, round.faults.count - injected.count, in: &report, start), since: start)
         }
         report.seconds = (Instant.now() - start).inSeconds
@@ -119,7 +119,7 @@ package struct Storm: Sendable {
     }
 
     /// Heals the cluster, and restarts all nodes unless the storm was interrupted.
-    private func restore(_ report: StormReport, _ director: StormDirector, _ clients: StormClients) async throws
+    private func restore(_ report: StormReport, _ director: FaultInjector, _ clients: StormClients) async throws
         -> StormReport
     {
         var report = report
@@ -142,18 +142,18 @@ package struct Storm: Sendable {
     }
 
     private func inject(
-        _ faults: [StormFault], _ director: StormDirector, _ clients: StormClients
-    ) async throws -> [(wasMade: Bool, problem: String?)] {
+        _ faults: [StormFault], _ director: FaultInjector, _ clients: StormClients
+    ) async throws -> [(wasInjected: Bool, problem: String?)] {
         try await withThrowingTaskGroup(of: (Int, Bool, String?).self) { group in
             for (index, fault) in faults.enumerated() {
                 group.addTask {
                     if fault.kind == .disconnect { try await clients.disconnect(fault.node) }
                     let outcome = try await director.play(fault)
-                    return (index, outcome.wasMade, outcome.problem)
+                    return (index, outcome.wasInjected, outcome.problem)
                 }
             }
-            var outcomes = [(wasMade: Bool, problem: String?)](repeating: (false, nil), count: faults.count)
-            for try await (index, wasMade, problem) in group { outcomes[index] = (wasMade, problem) }
+            var outcomes = [(wasInjected: Bool, problem: String?)](repeating: (false, nil), count: faults.count)
+            for try await (index, wasInjected, problem) in group { outcomes[index] = (wasInjected, problem) }
             return outcomes
         }
     }
@@ -171,7 +171,7 @@ package struct Storm: Sendable {
     }
 
     /// Drains the queues, evaluates the ledger, and checks for leftover messages.
-    private func settle(_ report: StormReport, _ director: StormDirector, _ clients: StormClients) async throws
+    private func settle(_ report: StormReport, _ director: FaultInjector, _ clients: StormClients) async throws
         -> StormReport
     {
         var report = report

@@ -4,7 +4,7 @@ import NIOCore
 import Primitives
 
 /// The state that a storm's clients share on their event loop.
-final class StormBoard: @unchecked Sendable {
+final class StormState: @unchecked Sendable {
     let queues: [StormQueue]
     /// The name of the dead-letter queue, if one is needed.
     let deadLetters: String
@@ -71,17 +71,17 @@ final class StormClients: @unchecked Sendable {
     private static let finalBacklog: UInt64 = 200
 
     private let options: StormOptions
-    private let board: StormBoard
+    private let board: StormState
     private let eventLoop: any EventLoop
     private let publishers: [StormPublisher]
     private let consumers: [StormConsumer]
     /// Samples the queues that have a length limit.
-    private let gauge: StormGauge?
+    private let gauge: QueueLengthSampler?
     private let deadLetterConsumer: DeadLetterConsumer?
-    private let carriers: [StormCarrier]
+    private let carriers: [StormTransactionMover]
     private let streams: [StormStream]
 
-    init(options: StormOptions, board: StormBoard, server: ServerIdentity, eventLoop: any EventLoop) throws(ClientError)
+    init(options: StormOptions, board: StormState, server: ServerIdentity, eventLoop: any EventLoop) throws(ClientError)
     {
         self.options = options
         self.board = board
@@ -103,12 +103,12 @@ final class StormClients: @unchecked Sendable {
         let isSpecial = !options.features.isEmpty
         gauge =
             options.features.contains(where: \.hasLimit)
-            ? StormGauge(board: board, options: options, eventLoop: eventLoop) : nil
+            ? QueueLengthSampler(board: board, options: options, eventLoop: eventLoop) : nil
         deadLetterConsumer = isSpecial ? DeadLetterConsumer(board: board, options: options, eventLoop: eventLoop) : nil
-        var carriers: [StormCarrier] = []
+        var carriers: [StormTransactionMover] = []
         for queue in board.queues where queue.end != queue.name {
             carriers.append(
-                try StormCarrier(from: queue.name, to: queue.end, options: options, eventLoop: eventLoop))
+                try StormTransactionMover(from: queue.name, to: queue.end, options: options, eventLoop: eventLoop))
         }
         self.carriers = carriers
         streams = special.filter { board.queues[$0].isStream }.map {
@@ -242,7 +242,7 @@ final class StormClients: @unchecked Sendable {
                 eventLoop.execute { deadLetterConsumer.client.close { _ in continuation.resume() } }
             }
         }
-        try await eventLoop.submit { self.board.ledger.judgeRules(at: .now()) }.get()
+        try await eventLoop.submit { self.board.ledger.runFinalChecks(at: .now()) }.get()
     }
 
     private func waitWhileProgressing(until condition: @escaping @Sendable () -> Bool) async throws {
@@ -267,7 +267,8 @@ final class StormClients: @unchecked Sendable {
     /// Grows with every confirm and delivery.
     private var progress: UInt64 {
         let reads: UInt64 = streams.reduce(0) { $0 + $1.checker.reads }
-        return board.ledger.confirmed + board.ledger.deliveries + board.ledger.letters.values.reduce(0, +) + reads
+        return board.ledger.confirmed + board.ledger.deliveries + board.ledger.deadLetterCounts.values.reduce(0, +)
+            + reads
     }
 
     private func close(_ consumers: [StormConsumer]) async throws {
@@ -289,9 +290,9 @@ final class StormClients: @unchecked Sendable {
             report.redeliveries = self.board.ledger.redeliveries
             report.returned = self.consumers.reduce(0) { $0 + $1.returned }
             report.nacks = self.board.ledger.nacks
-            report.undone = self.board.ledger.undone
-            report.breaches = self.board.ledger.breaches
-            report.letters = self.board.ledger.letters
+            report.acksUndone = self.board.ledger.acksUndone
+            report.ruleViolations = self.board.ledger.ruleViolations
+            report.deadLetterCounts = self.board.ledger.deadLetterCounts
             report.measurements = self.gauge?.measurements ?? 0
             report.excess = self.consumers.reduce(0) { $0 + $1.excess }
             report.repeatedConfirms = self.clients.reduce(0) { $0 + $1.repeatedConfirms }

@@ -11,7 +11,7 @@ final class StormConsumer: @unchecked Sendable {
     /// One in this many deliveries is requeued.
     private static let requeueOneIn: UInt64 = 200
 
-    private let board: StormBoard
+    private let board: StormState
     private let number: Int
     let queue: Int
     private let feature: StormFeature?
@@ -30,7 +30,7 @@ final class StormConsumer: @unchecked Sendable {
     /// The number of deliveries that this consumer requeued.
     private(set) var returned: UInt64 = 0
 
-    init(board: StormBoard, number: Int, queue: Int, options: StormOptions, eventLoop: any EventLoop) {
+    init(board: StormState, number: Int, queue: Int, options: StormOptions, eventLoop: any EventLoop) {
         self.board = board
         self.number = number
         self.queue = queue
@@ -38,8 +38,8 @@ final class StormConsumer: @unchecked Sendable {
         prefetch =
             if board.queues[queue].isBacklog {
                 StormQueue.backlogPrefetch
-            } else if feature?.hasNaps == true {
-                StormFeature.nappersPrefetch
+            } else if feature?.pausesAcks == true {
+                StormFeature.pausingPrefetch
             } else {
                 Self.prefetches[number % Self.prefetches.count]
             }
@@ -74,7 +74,7 @@ final class StormConsumer: @unchecked Sendable {
 
     private func delivered(_ delivery: Delivery, on channel: AMQPChannel) {
         let stamp = board.stamp(of: delivery.body)
-        let isRepeated = delivery.redelivered || feature == .transactions && StormCarrier.isRepeated(delivery)
+        let isRepeated = delivery.redelivered || feature == .transactions && StormTransactionMover.isRepeated(delivery)
         let send = board.ledger.deliver(stamp, queue: queue, consumer: number, redelivered: isRepeated, at: .now())
         if let stamp, feature == nil, !board.queues[queue].isBacklog, !delivery.redelivered {
             board.timeline?.recordDelivery(after: .now() - stamp.time)
@@ -86,8 +86,8 @@ final class StormConsumer: @unchecked Sendable {
             subscription.requeue(delivery.deliveryTag)
             return
         }
-        let hasReturns = feature?.hasReturns ?? !board.queues[queue].isBacklog
-        guard delivery.redelivered || !hasReturns || !random.oneIn(Self.requeueOneIn) else {
+        let requeuesRandomly = feature?.requeuesRandomly ?? !board.queues[queue].isBacklog
+        guard delivery.redelivered || !requeuesRandomly || !random.oneIn(Self.requeueOneIn) else {
             acknowledge()
             channel.nack(delivery.deliveryTag)
             subscription.requeue(delivery.deliveryTag)
@@ -105,7 +105,7 @@ final class StormConsumer: @unchecked Sendable {
         if board.queues[queue].isBacklog {
             return !board.isDraining && board.ledger.owed(by: queue) < StormQueue.backlog + UInt64(unacknowledged)
         }
-        guard let feature, feature.hasNaps else { return false }
+        guard let feature, feature.pausesAcks else { return false }
         return Instant.now().nanoseconds / 1_000_000_000 % 3 == 0
     }
 

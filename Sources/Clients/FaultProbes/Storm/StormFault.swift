@@ -34,7 +34,7 @@ package enum StormFaultKind: String, CaseIterable, Sendable {
     case powerAll = "power-all"
 
     /// Whether the fault needs the node's data directory on a separate file system.
-    package var needsOwnDisk: Bool { self == .fillDisk || self == .slowDisk || self == .stallDisk || isPowerCut }
+    package var needsDedicatedDisk: Bool { self == .fillDisk || self == .slowDisk || self == .stallDisk || isPowerCut }
     package var isPowerCut: Bool { self == .power || self == .powerAll }
     package var isCut: Bool { self == .cutNode || self == .cutPair || self == .cutOneWay || self == .ring }
     /// Whether the fault is never combined with a second one.

@@ -47,15 +47,15 @@ package struct StormLedger: Sendable {
     /// Sends that the broker refused.
     package private(set) var nacks: UInt64 = 0
     /// Deliveries after the broker had processed the ack.
-    package private(set) var undone: UInt64 = 0
+    package private(set) var acksUndone: UInt64 = 0
     /// Bodies that match no send.
     package private(set) var corrupt: UInt64 = 0
     /// Messages of another run or queue.
     package private(set) var foreign: UInt64 = 0
     /// Violations of a queue's `StormRule`.
-    package private(set) var breaches: UInt64 = 0
+    package private(set) var ruleViolations: UInt64 = 0
     /// Dead letters by reason, including duplicates.
-    package private(set) var letters: [String: UInt64] = [:]
+    package private(set) var deadLetterCounts: [String: UInt64] = [:]
     /// The first violations, one line each.
     package private(set) var notes: [String] = []
 
@@ -137,7 +137,7 @@ package struct StormLedger: Sendable {
         let index = Int(send.connection)
         let mayRepeat = rules[connections[index].queue].repeatsAfterAck(redelivered: redelivered)
         if !mayRepeat, connections[index].settled.contains(send.sequence) {
-            undone += 1
+            acksUndone += 1
             note("delivered after its ack\(redelivered ? "" : ", unflagged"): \(name(send))", at: now)
         }
         let before = connections[index].reconciliation.deliveries.late.count
@@ -195,17 +195,17 @@ package struct StormLedger: Sendable {
     ///   - queue: the index of the source queue; nil if it is not one of the storm's.
     ///   - reason: from `x-death`.
     package mutating func noteDeadLetter(_ stamp: MessageStamp?, queue: Int?, reason: String, at now: Instant) {
-        letters[reason, default: 0] += 1
+        deadLetterCounts[reason, default: 0] += 1
         guard let queue else {
             foreign += 1
             return note("a dead letter came from an unknown queue", at: now)
         }
         guard let send = identify(stamp, queue: queue, at: now), let stamp else { return }
         if connections[Int(send.connection)].settled.contains(send.sequence) {
-            undone += 1
+            acksUndone += 1
             note("dead-lettered (\(reason)) after its ack: \(name(send))", at: now)
         }
-        let deadLetter = StormLetter(send, reason: reason, age: now - stamp.time)
+        let deadLetter = StormDeadLetter(send, reason: reason, age: now - stamp.time)
         noteRuleViolation(rules[queue].noteDeadLetter(deadLetter), by: send, at: now)
         acknowledge(send)
     }
@@ -213,7 +213,7 @@ package struct StormLedger: Sendable {
     /// Records a sampled count of ready messages.
     package mutating func measure(_ length: UInt64, queue: Int, at now: Instant) {
         guard let violation = rules[queue].measure(length) else { return }
-        breaches += 1
+        ruleViolations += 1
         note("queue \(queue): \(violation)", at: now)
     }
 
@@ -224,14 +224,14 @@ package struct StormLedger: Sendable {
 
     private mutating func noteRuleViolation(_ violation: String?, by send: Send, at now: Instant) {
         guard let violation else { return }
-        breaches += 1
+        ruleViolations += 1
         note("\(violation): \(name(send))", at: now)
     }
 
-    package mutating func judgeRules(at now: Instant) {
+    package mutating func runFinalChecks(at now: Instant) {
         for queue in rules.indices {
             guard let violation = rules[queue].judge(after: now - start) else { continue }
-            breaches += 1
+            ruleViolations += 1
             note("queue \(queue): \(violation)", at: now)
         }
     }

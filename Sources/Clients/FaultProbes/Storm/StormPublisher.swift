@@ -20,7 +20,7 @@ final class StormPublisher: @unchecked Sendable {
     private static let ticksPerSecond = 50.0
     private static let nackBackoff = Interval.milliseconds(100)
 
-    private let board: StormBoard
+    private let board: StormState
     private let number: Int
     let queue: Int
     private let window: Int
@@ -52,7 +52,7 @@ final class StormPublisher: @unchecked Sendable {
     private(set) var resends: UInt64 = 0
 
     init(
-        board: StormBoard, number: Int, queue: Int, options: StormOptions, eventLoop: any EventLoop
+        board: StormState, number: Int, queue: Int, options: StormOptions, eventLoop: any EventLoop
     ) throws(ClientError) {
         self.board = board
         self.number = number

@@ -17,12 +17,12 @@ extension StormReport {
             """
     }
 
-    private var keyFigures: [KeyFigure] {
-        let median = Spread(history.map(\.outage))?.median ?? .zero
+    private var keyMetrics: [KeyMetric] {
+        let median = Spread(roundRecords.map(\.outage))?.median ?? .zero
         let waits = [longestOutage, timeline?.summary.maximum, timeline?.longestDeliveryWait].compactMap(\.self)
         let risk = "at least \((atRisk ?? 0).grouped) always at risk"
         return [
-            .failoverTime(median.phrase, note: "median of \(history.count.counted("round")) of faults"),
+            .failoverTime(median.phrase, note: "median of \(roundRecords.count.counted("round")) of faults"),
             .longestWait((waits.max() ?? .zero).phrase),
             .messagesLost(integrity.lost, note: "\(integrity.confirmed.grouped) confirmed; \(risk)"),
         ]
@@ -32,15 +32,15 @@ extension StormReport {
     private var checks: [(name: String, count: UInt64)] {
         let common: [(name: String, count: UInt64)] = [
             ("lost", integrity.lost), ("unexplained duplicates", integrity.duplicatesUnexplained),
-            ("order violations", integrity.reordered), ("acks undone", undone), ("corrupt", integrity.corrupt),
-            ("misrouted", integrity.foreign), ("unconfirmed", integrity.unconfirmed), ("rules broken", breaches),
-            ("unexpected metadata states", metadataCameBack), ("deliveries beyond the prefetch", excess),
+            ("order violations", integrity.reordered), ("acks undone", acksUndone), ("corrupt", integrity.corrupt),
+            ("misrouted", integrity.foreign), ("unconfirmed", integrity.unconfirmed), ("rules broken", ruleViolations),
+            ("unexpected metadata states", metadataMismatches), ("deliveries beyond the prefetch", excess),
             ("repeated confirms", repeatedConfirms), ("left in the queues", left), ("errors", UInt64(problems.count)),
         ]
         return common + (integrity.offsets?.checks ?? [])
     }
 
-    /// `lost 0, unexplained duplicates 0, order violations 0, acks undone 0`, followed by any other failed check.
+    /// `lost 0, unexplained duplicates 0, order violations 0, acks acksUndone 0`, followed by any other failed check.
     package var verdict: String {
         (checks.prefix(4) + checks.dropFirst(4).filter { $0.count > 0 }).map { "\($0.name) \($0.count)" }
             .joined(separator: ", ")
@@ -61,7 +61,7 @@ extension StormReport {
         account.addDeliveries(integrity, hasResends: false)
         account.add("Requeued on purpose by consumers", returned)
         account.addChecks(integrity)
-        account.add("Delivered again after an acknowledgement", undone, isViolation: true)
+        account.add("Delivered again after an acknowledgement", acksUndone, isViolation: true)
         account.add("Lost through a metadata change", metadataLost, isViolation: true)
         return account
     }
@@ -80,7 +80,8 @@ extension StormReport {
         if let remark = server.buildRemark { lines.append(remark) }
         if let remark = options.network?.remark(hasCuts: options.hasCuts) { lines.append(remark) }
         if !options.features.isEmpty {
-            let reasons = letters.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value)" }.joined(separator: ", ")
+            let reasons = deadLetterCounts.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value)" }.joined(
+                separator: ", ")
             lines.append(
                 """
                 Queue features checked: \(options.features.map(\.rawValue).listed()). Dead letters: \
@@ -95,7 +96,7 @@ extension StormReport {
             lines.append(
                 """
                 Metadata changes: \(metadataSteps.grouped) requested, \(metadataUnanswered.grouped) unanswered, \
-                \(metadataCameBack.counted("unexpected state")).
+                \(metadataMismatches.counted("unexpected state")).
                 """)
         }
         return lines
@@ -109,7 +110,7 @@ extension StormReport {
     ///
     /// - Parameter hasDetails: adds the message counts.
     package func text(hasDetails: Bool) -> String {
-        var lines = [keyFigures.text, ""] + details.map { TerminalText.wrap($0) }
+        var lines = [keyMetrics.text, ""] + details.map { TerminalText.wrap($0) }
         if hasDetails { lines += ["", account.text] }
         return (lines + findings.map { TerminalText.wrap($0, indent: 2) }).joined(separator: "\n")
     }
@@ -119,7 +120,7 @@ extension StormReport {
 
     package func html(_ environment: RunEnvironment) -> String {
         var page = ReportPage(title: "Storm report", result: result, isClean: isClean && !isInterrupted)
-        page.figures(keyFigures)
+        page.metrics(keyMetrics)
         page.charts([.timeline("Faults, and the longest outage of a queue after each", faultTimeline)])
         page.paragraph(
             "Clients use all nodes, and some faults remove the majority, so an outage can last as long as its fault.")
@@ -145,26 +146,26 @@ extension StormReport {
             \(options.publishers.counted("publisher")) with confirms, \(options.consumers.counted("consumer")) with \
             manual acknowledgements
             """
-        let facts = [
+        let runInfo = [
             ("Broker", "\(server.text), \(options.addresses.count.counted("node"))"), ("Load", load),
             ("Seed", "\(options.seed)"),
         ]
-        return page.html(facts: facts, environment: environment)
+        return page.html(runInfo: runInfo, environment: environment)
     }
 
     private var faultTimeline: Timeline {
         var result = Timeline(duration: seconds)
-        result.events = history.map { Timeline.Event($0.label, from: $0.began.inSeconds, to: $0.ended.inSeconds) }
-        result.outages = history.filter { $0.outage >= OutageLog.usualMinimum }
+        result.events = roundRecords.map { Timeline.Event($0.label, from: $0.began.inSeconds, to: $0.ended.inSeconds) }
+        result.outages = roundRecords.filter { $0.outage >= OutageLog.usualMinimum }
             .map { ($0.outageBegan.inSeconds, $0.outage.inSeconds) }
         result.waits = timeline?.waits(during: result.outages) ?? []
         return result
     }
 
     private func addRounds(to page: inout ReportPage) {
-        guard let timeline, let outages = Spread(history.map(\.outage)) else { return }
-        let isCut = history.count > Self.roundLimit
-        let shown = isCut ? Array(history.sorted { $0.outage > $1.outage }.prefix(Self.roundLimit)) : history
+        guard let timeline, let outages = Spread(roundRecords.map(\.outage)) else { return }
+        let isCut = roundRecords.count > Self.roundLimit
+        let shown = isCut ? Array(roundRecords.sorted { $0.outage > $1.outage }.prefix(Self.roundLimit)) : roundRecords
         if isCut { page.paragraph("The table lists the \(Self.roundLimit) rounds with the longest outages.") }
         page.table(
             [["faults", "start", "longest outage"]]

@@ -5,7 +5,7 @@ package import Primitives
 package struct StormReport: Sendable {
     package let options: StormOptions
     package var server = ServerIdentity()
-    package var history: [StormRoundRecord] = []
+    package var roundRecords: [StormRoundRecord] = []
     /// The confirms while faults were injected.
     package var timeline: ConfirmTimeline?
     /// How long faults were injected.
@@ -25,11 +25,11 @@ package struct StormReport: Sendable {
     /// Sends that the broker refused; they were sent again.
     package var nacks: UInt64 = 0
     /// Deliveries after the broker had processed the ack.
-    package var undone: UInt64 = 0
+    package var acksUndone: UInt64 = 0
     /// Violations of a queue's `StormRule`.
-    package var breaches: UInt64 = 0
+    package var ruleViolations: UInt64 = 0
     /// Dead letters by reason.
-    package var letters: [String: UInt64] = [:]
+    package var deadLetterCounts: [String: UInt64] = [:]
     /// The number of length samples of queues with a limit.
     package var measurements: UInt64 = 0
     /// Requests to create or remove a metadata object.
@@ -37,7 +37,7 @@ package struct StormReport: Sendable {
     /// Steps that timed out or failed.
     package var metadataUnanswered: UInt64 = 0
     /// Observed states that differed from the last requested one. Messages that disappeared with them count as lost.
-    package var metadataCameBack: UInt64 = 0
+    package var metadataMismatches: UInt64 = 0
     /// How many of the lost messages disappeared with a metadata object.
     package var metadataLost: UInt64 = 0
     /// Deliveries beyond a consumer's prefetch.
@@ -65,7 +65,7 @@ package struct StormReport: Sendable {
     package mutating func add(_ register: StormRegister) {
         metadataSteps += register.steps
         metadataUnanswered += register.unanswered
-        metadataCameBack += register.cameBack
+        metadataMismatches += register.unexpectedStates
         integrity.lost += register.lost
         metadataLost += register.lost
         notes += register.notes
@@ -76,8 +76,8 @@ package struct StormReport: Sendable {
 
     /// Whether no guarantee was violated and the storm ran as planned. The exit status depends on this.
     package var isClean: Bool {
-        integrity.isClean && integrity.unconfirmed == 0 && integrity.foreign == 0 && undone == 0 && excess == 0
-            && repeatedConfirms == 0 && breaches == 0 && metadataCameBack == 0 && left == 0 && problems.isEmpty
+        integrity.isClean && integrity.unconfirmed == 0 && integrity.foreign == 0 && acksUndone == 0 && excess == 0
+            && repeatedConfirms == 0 && ruleViolations == 0 && metadataMismatches == 0 && left == 0 && problems.isEmpty
     }
 
     package var json: String {
@@ -101,13 +101,13 @@ package struct StormReport: Sendable {
             "longest_delivery_wait_ms": timeline?.longestDeliveryWait.json ?? .null,
             "at_risk": .count(atRisk ?? 0), "lost": .count(integrity.lost),
             "duplicates_unexplained": .count(integrity.duplicatesUnexplained),
-            "order_violations": .count(integrity.reordered), "acks_undone": .count(undone),
+            "order_violations": .count(integrity.reordered), "acks_undone": .count(acksUndone),
             "features": .array(options.features.map { .string($0.rawValue) }),
             "streams": .count(options.streams), "offsets": integrity.offsets?.json ?? .null,
-            "dead_letters": .object(letters.mapValues { .count($0) }),
-            "lengths_measured": .count(measurements), "rules_broken": .count(breaches),
+            "dead_letters": .object(deadLetterCounts.mapValues { .count($0) }),
+            "lengths_measured": .count(measurements), "rules_broken": .count(ruleViolations),
             "metadata_steps": .count(metadataSteps), "metadata_unanswered": .count(metadataUnanswered),
-            "metadata_came_back": .count(metadataCameBack),
+            "metadata_came_back": .count(metadataMismatches),
             "corrupt": .count(integrity.corrupt), "foreign": .count(integrity.foreign),
             "unconfirmed": .count(integrity.unconfirmed), "beyond_prefetch": .count(excess),
             "repeated_confirms": .count(repeatedConfirms), "left": .count(left),

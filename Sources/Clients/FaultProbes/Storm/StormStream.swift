@@ -11,7 +11,7 @@ final class StormStream: @unchecked Sendable {
     private static let readerCount = 3
     private static let prefetches: [UInt16] = [500, 100, 1_000]
 
-    private let board: StormBoard
+    private let board: StormState
     /// The stream's index in `board.queues`.
     let queue: Int
     private var readers: [StreamReader] = []
@@ -26,7 +26,7 @@ final class StormStream: @unchecked Sendable {
         return arguments
     }
 
-    init(board: StormBoard, queue: Int, server: ServerIdentity, options: StormOptions, eventLoop: any EventLoop) {
+    init(board: StormState, queue: Int, server: ServerIdentity, options: StormOptions, eventLoop: any EventLoop) {
         self.board = board
         self.queue = queue
         checker = OffsetChecker(

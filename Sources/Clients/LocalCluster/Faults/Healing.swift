@@ -27,7 +27,7 @@ package struct Healing {
         for node in cluster.members where node.disk.isMounted {
             if try node.disk.thaw() { say("The disk of node \(node.number) is thawed.") }
             try node.reclaimDisk()
-            if try node.disk.removeBallast() { say("Freed the disk space of node \(node.number).") }
+            if try node.disk.removeFillerFile() { say("Freed the disk space of node \(node.number).") }
         }
         let filterRules = try PacketFilter(cluster).removeAll()
         if filterRules > 0 { say("Ended the network partition (removed \(filterRules) packet filter rules).") }

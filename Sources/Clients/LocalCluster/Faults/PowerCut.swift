@@ -10,7 +10,7 @@ package struct PowerCut {
     package func check() throws(LocalFailure) {
         try Privileges.requireRoot("the power can be cut")
         for node in nodes {
-            guard !node.disk.isUsers else {
+            guard !node.disk.isUserMounted else {
                 throw .failed(
                     "the file system at \(node.data) is not Warren's own image, so Warren does not cut it off")
             }
@@ -49,7 +49,7 @@ package struct PowerCut {
         let major = status.st_dev >> 8 & 0xFFF
         let minor = status.st_dev & 0xFF | status.st_dev >> 12 & 0xFFF00
         let parent = Files.parent(of: directory)
-        guard OwnDisk.isImage("\(major):\(minor)", in: parent), Files.exists(parent + "/warren.conf") else {
+        guard DedicatedDisk.isImage("\(major):\(minor)", in: parent), Files.exists(parent + "/warren.conf") else {
             throw .failed("\(directory) is not on the image of a node of a local cluster")
         }
         // EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH.

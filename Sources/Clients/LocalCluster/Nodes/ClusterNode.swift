@@ -35,7 +35,7 @@ package struct ClusterNode: Sendable {
 
     var isConfigured: Bool { Files.exists(configuration) }
     var isRemoved: Bool { Files.exists(removalFile) }
-    package var disk: OwnDisk { OwnDisk(node: self) }
+    package var disk: DedicatedDisk { DedicatedDisk(node: self) }
 
     package func address(_ service: Ports.Service) -> String { "127.0.0.1:\(cluster.ports[service, number])" }
     package var amqpURL: String { "amqp://guest:guest@\(address(.amqp))/" }
@@ -140,7 +140,7 @@ package struct ClusterNode: Sendable {
 
     /// Gives files of root to the cluster's owner. Earlier releases ran a node as root when `sudo` restarted it.
     package func reclaimFiles() throws(LocalFailure) {
-        guard Privileges.isSetAside else { return }
+        guard Privileges.runsAsOwner else { return }
         let paths = [directory, log, data] + Files.names(in: data).map { "\(data)/\($0)" }
         guard paths.contains(where: { Files.status($0)?.st_uid == 0 }) else { return }
         try reclaim(directory, around: disk.otherMounts)

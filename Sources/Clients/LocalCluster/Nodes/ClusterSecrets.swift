@@ -18,12 +18,12 @@ struct ClusterSecrets {
     var key: String { directory + "/tls/cluster.key" }
 
     /// Whether the user has replaced the secret that `createIfMissing` generates.
-    var isSecretUsers: Bool {
+    var hasCustomSecret: Bool {
         Files.text(peerSecret).map { $0.count != 64 || !$0.allSatisfy(\.isHexDigit) } ?? false
     }
 
     /// Whether all generated files exist. They are written before the first node, and deleted after the last.
-    var wereGenerated: Bool { [peerSecret, certificate, key].allSatisfy(Files.exists) && !isSecretUsers }
+    var wereGenerated: Bool { [peerSecret, certificate, key].allSatisfy(Files.exists) && !hasCustomSecret }
 
     func createIfMissing() throws(LocalFailure) {
         try Files.makeDirectory(directory + "/tls")

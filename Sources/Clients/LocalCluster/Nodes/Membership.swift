@@ -108,7 +108,7 @@ extension ClusterNode {
     /// Waits for up to a minute until no queue would lose its majority without this node.
     ///
     /// - Returns: nil on success, and otherwise why the node is still needed.
-    func awaitSpareReplicas() async throws(LocalFailure) -> String? {
+    func awaitNotQuorumCritical() async throws(LocalFailure) -> String? {
         let deadline = Instant.current + .seconds(60)
         while true {
             let verdict: (isOk: Bool, reason: String)
@@ -123,7 +123,7 @@ extension ClusterNode {
 
     /// Restarts the node while the cluster keeps serving.
     package func restartSafely() async throws(LocalFailure) {
-        if let reason = try await awaitSpareReplicas() {
+        if let reason = try await awaitNotQuorumCritical() {
             throw .failed("cannot restart node \(number) safely: \(reason); the remaining nodes were not restarted")
         }
         try stop()

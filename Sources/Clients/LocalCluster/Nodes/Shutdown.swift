@@ -62,7 +62,7 @@ package struct Shutdown {
         for file in stateFiles { try Files.remove(file) }
         if cluster.assignedZone(of: 1) != nil { try Files.remove(cluster.zoneCountFile) }
         let secrets = ClusterSecrets(cluster)
-        if !secrets.isSecretUsers { try Files.remove(secrets.peerSecret) }
+        if !secrets.hasCustomSecret { try Files.remove(secrets.peerSecret) }
     }
 
     /// Prepares a directory without a cluster for new nodes. Fails instead of deleting files of the user.

@@ -13,7 +13,7 @@ package enum Privileges {
     }
 
     /// Whether the real user is root and the effective user is not.
-    static var isSetAside: Bool { getuid() == 0 && geteuid() != 0 }
+    static var runsAsOwner: Bool { getuid() == 0 && geteuid() != 0 }
 
     /// As root, switches to the owner of a cluster's directory. Stays root if no other user can reach the directory or
     /// this executable, as in root's home.
@@ -49,14 +49,14 @@ package enum Privileges {
     /// symbolic link, which could lead out of the cluster.
     static func reclaim(_ paths: [String]) throws(LocalFailure) {
         let owned = paths.filter { Files.status($0)?.st_uid == 0 && Files.resolved($0) == $0 }
-        guard isSetAside, !owned.isEmpty else { return }
+        guard runsAsOwner, !owned.isEmpty else { return }
         try rootTool("chown", ["-h", "--from=0", "\(geteuid()):\(getegid())"] + owned, package: "coreutils")
             .run(to: "return \(owned[0]) to its owner")
     }
 
     /// Returns a command that starts as root, drops root permanently, and runs `arguments`.
     static func commandAsOwner(_ arguments: [String]) -> [String] {
-        guard isSetAside else { return arguments }
+        guard runsAsOwner else { return arguments }
         return [Invocation.executable, "local", "run-as", "\(geteuid())", "\(getegid())", "--"] + arguments
     }
 

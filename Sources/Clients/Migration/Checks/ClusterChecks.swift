@@ -18,15 +18,15 @@ package struct ClusterChecks {
 
     package init(
         source: ClusterSnapshot, target: ClusterSnapshot, options: MigrationOptions, transfer: DefinitionsTransfer,
-        rehearsal: (kept: [String], skipped: [String]), targetHosts: [String]
+        dryRun: (kept: [String], skipped: [String]), targetHosts: [String]
     ) {
         self.source = source
         self.target = target
         self.options = options
         self.transfer = transfer
         self.targetHosts = targetHosts
-        ineffectiveItems = rehearsal.kept
-        skippedItems = rehearsal.skipped
+        ineffectiveItems = dryRun.kept
+        skippedItems = dryRun.skipped
     }
 
     /// The plugins whose features Warren has, or that no client notices.

@@ -105,10 +105,10 @@ struct SourceBroker: Sendable {
     }
 
     /// Lists the stored offsets and the publisher sequences of a stream; nil if RabbitMQ does not offer that.
-    func names(in stream: QueueName) async throws(ManagementFailure) -> StreamNames? {
+    func names(in stream: QueueName) async throws(ManagementFailure) -> StreamTracking? {
         guard hasStreamPlugin else { return nil }
         do {
-            return StreamNames(tracking: try await client.get(["stream", stream.vhost, stream.name, "tracking"]))
+            return StreamTracking(tracking: try await client.get(["stream", stream.vhost, stream.name, "tracking"]))
         } catch .refused(let status, _) where status != 503 {
             return nil
         }
@@ -156,7 +156,7 @@ struct TargetBroker: Sendable {
     }
 
     /// Returns the report of a dry-run import of the document.
-    func rehearse(_ document: JSON) async throws(ManagementFailure) -> (kept: [String], skipped: [String]) {
+    func dryRunImport(_ document: JSON) async throws(ManagementFailure) -> (kept: [String], skipped: [String]) {
         do {
             let report = try await client.post(["warren", "definitions", "check"], document)
             return (report.items("kept").compactMap(\.string), report.items("skipped").compactMap(\.string))

@@ -47,10 +47,10 @@ package struct Migrator: Sendable {
         let old = try await source.snapshot()
         let new = try await target.snapshot()
         let transfer = DefinitionsTransfer(from: old, to: new, selection: options.selection, user: target.client.user)
-        let rehearsal = try await target.rehearse(transfer.document)
+        let dryRun = try await target.dryRunImport(transfer.document)
         let hosts = await target.client.addresses.map(\.host)
         let cluster = ClusterChecks(
-            source: old, target: new, options: options, transfer: transfer, rehearsal: rehearsal, targetHosts: hosts)
+            source: old, target: new, options: options, transfer: transfer, dryRun: dryRun, targetHosts: hosts)
         let queues = QueueChecks(source: old, target: new, options: options)
         let streams = StreamChecks(try await copier.visit(old.queues, existing: new.queues, .check))
         return CheckReport(cluster.findings + queues.findings + streams.findings, source: old, options: options)

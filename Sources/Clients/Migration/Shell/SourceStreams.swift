@@ -80,11 +80,11 @@ actor SourceStreams {
     }
 
     /// Queries the stored offset and the publisher sequence for each name.
-    func query(for names: [String], in stream: QueueSnapshot) async throws -> StreamNames {
-        guard !names.isEmpty else { return StreamNames() }
+    func query(for names: [String], in stream: QueueSnapshot) async throws -> StreamTracking {
+        guard !names.isEmpty else { return StreamTracking() }
         // Subscribe only to find a node that serves the stream.
         return try await withSubscription(to: stream, at: .next, credit: 0) { connection in
-            var found = StreamNames()
+            var found = StreamTracking()
             for name in names {
                 found.offsets[name] = try await connection.storedOffset(of: name, in: stream.id.name)
                 found.sequences[name] = try await connection.sequence(of: name, in: stream.id.name)

@@ -23,7 +23,7 @@ actor StreamCopier {
         var wasRead = false
         /// The cached end offset of RabbitMQ's stream; nil if it has to be queried again.
         var sourceEnd: UInt64?
-        var sent = StreamNames()
+        var sent = StreamTracking()
     }
 
     private static let redeclared =
@@ -106,17 +106,17 @@ actor StreamCopier {
         let reason = try await blockingReason(for: stream, copied: start)
         // Read the sequences before the messages, so that no sequence covers a message that has not been read.
         let listed = try await source.names(in: stream.id)
-        var names = listed ?? StreamNames()
+        var names = listed ?? StreamTracking()
         if listed == nil, known[stream.id]?.wasRead == true {
             names = try await reader.query(for: options.streamClients, in: stream)
         }
         // Store the offsets early, because a consumer may switch to Warren at any time.
         let isStored = step == .prepare || step == .copy || step == .finish && copied != nil
-        if isStored { try await update(StreamNames(offsets: names.offsets), of: stream.id, at: 0) }
+        if isStored { try await update(StreamTracking(offsets: names.offsets), of: stream.id, at: 0) }
         let progress: StreamProgress.State =
             if let reason { .notCopied(reason) } else { try await copy(stream, from: start, step) }
         if isStored, progress == .complete(end: start) {
-            try await update(StreamNames(sequences: names.sequences), of: stream.id, at: start)
+            try await update(StreamTracking(sequences: names.sequences), of: stream.id, at: start)
         }
         return StreamProgress(progress, hasUnlistedNames: listed == nil && source.hasStreamPlugin)
     }
@@ -162,9 +162,9 @@ actor StreamCopier {
         return isAtEnd && offset >= end ? .complete(end: offset) : .behind(end - min(end, offset))
     }
 
-    private func update(_ names: StreamNames, of stream: QueueName, at offset: UInt64) async throws {
-        let changes = names.changes(since: known[stream]?.sent ?? StreamNames())
-        guard changes != StreamNames() else { return }
+    private func update(_ names: StreamTracking, of stream: QueueName, at offset: UInt64) async throws {
+        let changes = names.changes(since: known[stream]?.sent ?? StreamTracking())
+        guard changes != StreamTracking() else { return }
         try await send(changes.part(at: offset), to: stream)
         known[stream]?.sent.offsets.merge(changes.offsets) { $1 }
         known[stream]?.sent.sequences.merge(changes.sequences) { $1 }

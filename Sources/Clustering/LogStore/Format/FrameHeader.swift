@@ -40,7 +40,7 @@ struct FrameHeader: Hashable, Sendable {
 
     struct Flags: OptionSet, Hashable, Sendable {
         var rawValue: UInt8
-        static let attestsPrevious = Flags(rawValue: 1)
+        static let previousWasSynced = Flags(rawValue: 1)
         static let cleanStop = Flags(rawValue: 2)
     }
 

@@ -43,7 +43,7 @@ struct SegmentFooter: Sendable {
     /// - Parameter start: The file offset at which the result will be written.
     func encode(at start: Int, seed: UInt32) -> Bytes {
         let footerLength = index.encoded.count
-        var writer = ByteWriter(capacity: SegmentFooter.pieceLength(footerLength: footerLength))
+        var writer = ByteWriter(capacity: SegmentFooter.encodedLength(footerLength: footerLength))
         writer.writeZeros(align(footerLength, to: SegmentHeader.alignment) - footerLength)
         let footerStart = writer.count
         writer.write(index.encoded)
@@ -73,7 +73,7 @@ struct SegmentFooter: Sendable {
     }
 
     /// The bytes needed at the end of a segment file: the padded footer, then the fixed-size trailer that locates it.
-    static func pieceLength(footerLength: Int) -> Int {
+    static func encodedLength(footerLength: Int) -> Int {
         align(footerLength, to: SegmentHeader.alignment) + trailerSize
     }
 

@@ -30,8 +30,8 @@ struct StoreIdentity: Hashable, Sendable {
 
     static let fileName = "store"
     /// The scratch file for updates of the identity file. It stays on disk, so that an update needs no free space.
-    static let reserveName = "store.new"
-    static func isFile(_ name: String) -> Bool { name == fileName || name == reserveName }
+    static let scratchName = "store.new"
+    static func isFile(_ name: String) -> Bool { name == fileName || name == scratchName }
     static let version: UInt16 = 2
     static let encodedSize = 48
     static let copyStride = 4_096
@@ -183,18 +183,18 @@ extension StoreIdentity {
 
     private static func promoteScratchFile<D: Disk>(on disk: D) throws(DiskFailure) {
         do throws(DiskFailure) {
-            try disk.exchange(reserveName, fileName)
+            try disk.exchange(scratchName, fileName)
         } catch {
             guard case .notFound = error else { throw error }
             // A new data directory has no identity file to swap with, so a plain rename is needed.
-            try disk.rename(reserveName, to: fileName)
+            try disk.rename(scratchName, to: fileName)
         }
         try disk.syncDirectory()
     }
 
     private static func removeScratchFile<D: Disk>(from disk: D) {
         do throws(DiskFailure) {
-            try disk.remove(reserveName)
+            try disk.remove(scratchName)
         } catch {
             // Ignore a failure to delete the scratch file, which may never have been created.
         }
@@ -202,10 +202,10 @@ extension StoreIdentity {
 
     private static func openScratchFile<D: Disk>(on disk: D) throws(DiskFailure) -> D.File {
         do throws(DiskFailure) {
-            return try disk.open(reserveName)
+            return try disk.open(scratchName)
         } catch {
             guard case .notFound = error else { throw error }
-            return try disk.create(reserveName)
+            return try disk.create(scratchName)
         }
     }
 }

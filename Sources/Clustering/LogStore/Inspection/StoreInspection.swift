@@ -128,7 +128,7 @@ package struct StoreInspection<D: ReadableDisk>: Sendable {
         defer { close(scan) }
         scan.noteMissing(among: numbers, of: identity)
         let replay = LogReplay(scan.items)
-        let groups = replay.recovered(isIdentityLost: scan.isIdentityLost) { scan.payload(of: $0) }
+        let groups = replay.recovered(hasUnidentifiedLoss: scan.hasUnidentifiedLoss) { scan.payload(of: $0) }
         return StoreContents(
             storeID: identity.storeID, incarnation: identity.incarnation,
             segments: scan.segments.enumerated().map { position, segment in

@@ -53,7 +53,7 @@ package struct ReclaimWork<D: Disk>: Sendable {
     /// The bytes that the work will add to the log, for rate limiting.
     package var relocatedBytes: Int {
         guard case .load(let records) = kind else { return 0 }
-        return records.reduce(0) { $0 + Int($1.length) + SegmentAccount.directoryShare }
+        return records.reduce(0) { $0 + Int($1.length) + SegmentAccount.directoryOverhead }
     }
 
     /// The segment that this work removes from the log, if any.

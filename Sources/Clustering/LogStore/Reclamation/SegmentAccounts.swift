@@ -30,7 +30,7 @@ package struct SegmentAccount: Sendable {
     /// The number of live records when compacting this segment last failed. It is retried once fewer are live.
     var blockedAt: Int?
     /// Whether the file's structure is damaged, which forces compaction even if most of the segment is live.
-    var isCondemned = false
+    var hasDamagedFraming = false
     /// Whether the background checksum scrub found any damage in the file, which must then not be reused.
     var mayBeDamaged = false
     /// The sequence numbers of the segment's first and last log frames; zero while unknown.
@@ -40,14 +40,14 @@ package struct SegmentAccount: Sendable {
     var hasFrames: Bool { firstFrame > 0 && firstFrame <= lastFrame }
 
     /// The overhead in bytes counted for each record: its item in the log frame's table of contents.
-    package static let directoryShare = 48
+    package static let directoryOverhead = 48
     /// The maximum overhead of a record. Its metadata is stored in its write batch, the next batch and the footer.
-    static let packedShare = 3 * directoryShare
+    static let packedOverhead = 3 * directoryOverhead
 
     /// The size of the live records, including a fixed metadata overhead for each.
-    package var liveBytes: Int { liveRecordBytes + SegmentAccount.directoryShare * liveRecords }
+    package var liveBytes: Int { liveRecordBytes + SegmentAccount.directoryOverhead * liveRecords }
     /// The most space that the live records can take once compaction has copied them. The rest is garbage.
-    var packedBytes: Int { min(size, liveRecordBytes + SegmentAccount.packedShare * liveRecords) }
+    var packedBytes: Int { min(size, liveRecordBytes + SegmentAccount.packedOverhead * liveRecords) }
     var deadBytes: Int { size - packedBytes }
 }
 
@@ -103,9 +103,9 @@ struct SegmentAccounts: Sendable {
 
     /// Forces compaction of a damaged segment, even if an earlier attempt failed. That attempt may have lacked the
     /// segment's list of records, which the background checksum scan can rebuild.
-    mutating func condemn(_ segment: UInt32) {
+    mutating func forceCompaction(_ segment: UInt32) {
         change(segment) {
-            $0.isCondemned = true
+            $0.hasDamagedFraming = true
             $0.blockedAt = nil
         }
     }
@@ -140,7 +140,7 @@ struct SegmentAccounts: Sendable {
         var best: SegmentAccount?
         for account in accounts where account.isSealed {
             if let blockedAt = account.blockedAt, account.liveRecords >= blockedAt { continue }
-            if account.liveRecords == 0 || account.isCondemned { return account.segment }
+            if account.liveRecords == 0 || account.hasDamagedFraming { return account.segment }
             guard isWorthwhile || tolerance == 0, divisor * account.packedBytes < account.size else { continue }
             // Prefer the segment with the lowest fraction of live data. Cross-multiplying avoids a division.
             if let best, best.packedBytes * account.size <= account.packedBytes * best.size { continue }
@@ -169,6 +169,6 @@ struct SegmentAccounts: Sendable {
         sealedPackedBytes += sign * account.packedBytes
         sealedDeadBytes += sign * account.deadBytes
         if account.liveRecords == 0 { emptySealed += sign }
-        if account.isCondemned { condemned += sign }
+        if account.hasDamagedFraming { condemned += sign }
     }
 }

@@ -120,7 +120,7 @@ struct SegmentReclaimer: Sendable {
         var batch: [LocatedRecord] = []
         var bytes = 0
         while copied < live.count {
-            let cost = Int(live[copied].length) + SegmentAccount.directoryShare
+            let cost = Int(live[copied].length) + SegmentAccount.directoryOverhead
             guard batch.isEmpty || bytes + cost <= limit else { break }
             bytes += cost
             batch.append(live[copied])

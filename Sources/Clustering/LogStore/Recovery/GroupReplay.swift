@@ -128,7 +128,7 @@ final class GroupReplay {
     }
 
     /// Returns the group's snapshot and entries after all records have been applied.
-    func contents(isIdentityLost: Bool, payload: (RecoveredItem) -> Bytes?) -> Contents {
+    func contents(hasUnidentifiedLoss: Bool, payload: (RecoveredItem) -> Bytes?) -> Contents {
         var contents = Contents()
         contents.highestIndex = highestIndex
         let (snapshot, unusable) = snapshots.current(payload: payload)
@@ -138,7 +138,7 @@ final class GroupReplay {
         let split = lowerBound(of: base.next)
         contents.retained = entries[..<split].filter { live.holds($0.index) }
         contents.missing = GroupReplay.missing(live, in: contents.retained)
-        takeEntries(after: base, at: split, isIdentityLost: isIdentityLost, into: &contents)
+        takeEntries(after: base, at: split, hasUnidentifiedLoss: hasUnidentifiedLoss, into: &contents)
         // The newest snapshot is damaged. Report a gap if the remaining log ends before the snapshot's index. Also do
         // so if the snapshot replaced a conflicting log, whose stale entries could make the log look complete.
         if let unusable,
@@ -152,20 +152,20 @@ final class GroupReplay {
     }
 
     private func takeEntries(
-        after base: LogIndex, at split: Int, isIdentityLost: Bool, into contents: inout Contents
+        after base: LogIndex, at split: Int, hasUnidentifiedLoss: Bool, into contents: inout Contents
     ) {
         guard split < entries.count else { return }
         let begins = entries[split].index == base.next
         // A log begins at index 1 or directly after its snapshot.
-        if !begins && isIdentityLost { contents.hasGap = true }
-        contents.lacksBeginning = !begins && !isIdentityLost && contents.snapshot == nil
-        guard begins || (isIdentityLost && contents.snapshot == nil) else { return }
+        if !begins && hasUnidentifiedLoss { contents.hasGap = true }
+        contents.lacksBeginning = !begins && !hasUnidentifiedLoss && contents.snapshot == nil
+        guard begins || (hasUnidentifiedLoss && contents.snapshot == nil) else { return }
         var end = split + 1
         while end < entries.count && entries[end].index == entries[end - 1].index.next { end += 1 }
         contents.entries = Array(entries[split..<end])
         // A gap in the indices is data loss only if the disk lost records. Otherwise the entries after the gap are left
         // over from an abandoned snapshot transfer.
-        if end < entries.count && isIdentityLost { contents.hasGap = true }
+        if end < entries.count && hasUnidentifiedLoss { contents.hasGap = true }
     }
 
     private static func missing(_ live: [ClosedRange<LogIndex>], in found: [EntryLocation]) -> [LogIndex] {

@@ -63,15 +63,15 @@ struct LogReplay {
     ///   - isIdentityLost: Whether records may have been lost without a trace of which groups they belonged to.
     ///   - payload: Reads and verifies a record's payload.
     func recovered(
-        isIdentityLost: Bool, payload: (RecoveredItem) -> Bytes?
+        hasUnidentifiedLoss: Bool, payload: (RecoveredItem) -> Bytes?
     ) -> [(group: RecoveredGroup, controls: [ControlRecord], evidence: ControlRecord?)] {
         groups.sorted { $0.key < $1.key }.filter { !removed.contains($0.key) }.map { group, replay in
             let created = replay.created.map(payload)
             let configuration = replay.configuration.map(payload)
-            let contents = replay.contents(isIdentityLost: isIdentityLost, payload: payload)
+            let contents = replay.contents(hasUnidentifiedLoss: hasUnidentifiedLoss, payload: payload)
             // A group's creation record may be missing, because the cluster metadata supplies the same parameters.
             let isComplete = configuration != .some(nil) && !contents.hasGap
-            let mayVote = !isIdentityLost && isComplete
+            let mayVote = !hasUnidentifiedLoss && isComplete
             var recovered = RecoveredGroup(
                 group: group, term: replay.term, vote: replay.vote, created: created ?? nil,
                 // Empty bytes distinguish a damaged configuration from an absent one.
@@ -81,7 +81,7 @@ struct LogReplay {
                 mayLead: mayVote && contents.damaged.isEmpty && contents.missing.isEmpty)
             // Report the highest index that a damaged group may have lost. If its configuration record is damaged, the
             // caller decides how much of the log to distrust.
-            if !isIdentityLost && !isComplete { recovered.lostThrough = contents.highestIndex }
+            if !hasUnidentifiedLoss && !isComplete { recovered.lostThrough = contents.highestIndex }
             if contents.lacksBeginning { recovered.strayThrough = contents.highestIndex }
             return (recovered, replay.controls + (contents.snapshot?.controls ?? []), contents.evidence)
         }

@@ -19,7 +19,7 @@ struct LogScan<D: ReadableDisk> {
     /// The last log frame that the scan has accepted as durable.
     private(set) var chain = FrameChain.empty
     /// Whether records may have been lost without a trace of which Raft groups they belonged to.
-    private(set) var isIdentityLost = false
+    private(set) var hasUnidentifiedLoss = false
 
     /// The newest log frame found, which may still turn out to be torn, and the index of its segment in `segments`.
     private var pending: (frame: FoundFrame, segment: Int)?
@@ -86,7 +86,7 @@ struct LogScan<D: ReadableDisk> {
         chain = FrameChain(number: range.lastFrame, checksum: range.lastChecksum, directory: Bytes())
     }
 
-    mutating func loseSegment() { isIdentityLost = true }
+    mutating func loseSegment() { hasUnidentifiedLoss = true }
 
     /// After the scan, flags data loss if a segment file is missing or an earlier startup recorded a loss.
     /// - Parameter numbers: The numbers of the existing segments, ascending.
@@ -96,7 +96,7 @@ struct LogScan<D: ReadableDisk> {
             identity.hasLostRecords || identity.lastSegment > numbers.last ?? 0
             || identity.retired.gap(in: numbers) != nil
             || next.contains { !numbers.contains(identity.retired.existing(from: $0)) }
-        if isMissing { isIdentityLost = true }
+        if isMissing { hasUnidentifiedLoss = true }
     }
 
     // MARK: Sealed segments
@@ -316,7 +316,7 @@ struct LogScan<D: ReadableDisk> {
 
     private mutating func loseFrames(_ count: UInt64) {
         report.lostFrames += Int(clamping: count)
-        isIdentityLost = true
+        hasUnidentifiedLoss = true
     }
 
     // MARK: Accepting frames

@@ -45,7 +45,7 @@ struct LogOpening<D: Disk> {
 
     var report: RecoveryReport { scan.report }
     var lastFrame: UInt64 { scan.chain.number }
-    var mayVote: Bool { !scan.isIdentityLost }
+    var mayVote: Bool { !scan.hasUnidentifiedLoss }
 
     // MARK: Identity
 
@@ -122,18 +122,18 @@ struct LogOpening<D: Disk> {
         unsynced = try scan.finish()
         scan.noteMissing(among: numbers, of: identity)
         // New frames reuse the numbers of a lost tail. If that tail reappears, the scan has mixed two different logs.
-        for (segment, before) in zip(scan.segments, framesBefore) where scan.isIdentityLost {
+        for (segment, before) in zip(scan.segments, framesBefore) where scan.hasUnidentifiedLoss {
             if let first = try scan.firstHeader(of: segment), first.number <= before { overlaps = true }
         }
-        if scan.isIdentityLost && overlaps { throw .lostSegmentReturned }
-        if scan.isIdentityLost && !identity.hasLostRecords {
+        if scan.hasUnidentifiedLoss && overlaps { throw .lostSegmentReturned }
+        if scan.hasUnidentifiedLoss && !identity.hasLostRecords {
             identity.hasLostRecords = true
             try identity.write(to: disk)
         }
         try clean()
         let replay = LogReplay(scan.items)
         return RecoveredLog(
-            groups: replay.recovered(isIdentityLost: scan.isIdentityLost) { scan.payload(of: $0) },
+            groups: replay.recovered(hasUnidentifiedLoss: scan.hasUnidentifiedLoss) { scan.payload(of: $0) },
             removedGroups: replay.removedGroups, tombstones: replay.tombstones, nextSequence: replay.nextSequence,
             hasRecords: !scan.items.isEmpty || !identity.retired.isEmpty)
     }

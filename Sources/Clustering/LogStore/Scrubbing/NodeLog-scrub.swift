@@ -28,7 +28,7 @@ struct ScrubCursor: Sendable {
 
     /// Records whether a segment could be read, and returns whether to ignore the outcome.
     /// - Returns: True for a segment's first consecutive read failure, which may be transient. The next pass retries.
-    mutating func isExcused(_ outcome: ScrubOutcome) -> Bool {
+    mutating func isFirstReadFailure(_ outcome: ScrubOutcome) -> Bool {
         guard outcome.isUnread else {
             unread.remove(outcome.segment)
             return false
@@ -54,7 +54,7 @@ extension NodeLog {
     package mutating func scrubbed(_ outcome: ScrubOutcome) -> ScrubReport {
         var report = ScrubReport(segment: outcome.segment, bytes: outcome.bytes)
         // Ignore the result if compaction removed the segment during the scrub: its file may be deleted or reused.
-        guard accounts.account(of: outcome.segment) != nil, !scrub.isExcused(outcome) else { return report }
+        guard accounts.account(of: outcome.segment) != nil, !scrub.isFirstReadFailure(outcome) else { return report }
         if !outcome.records.isEmpty || !outcome.problems.isEmpty { accounts.markAsMaybeDamaged(outcome.segment) }
         for record in outcome.records {
             if record.kind == .entries {
@@ -65,7 +65,7 @@ extension NodeLog {
         }
         report.problems = outcome.problems
         guard !report.problems.isEmpty else { return report }
-        accounts.condemn(outcome.segment)
+        accounts.forceCompaction(outcome.segment)
         if var contents = outcome.contents, let next = successor(of: outcome.segment) {
             contents.next = next
             reclaimer.learn(contents)

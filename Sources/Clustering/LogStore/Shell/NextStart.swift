@@ -4,7 +4,7 @@ package import Primitives
 /// value, so that an operator can read it.
 package struct NextStart: Hashable, Sendable {
     /// The minimum incarnation (start counter) for the next start. Peers may know a higher one than the disk does.
-    package var leastIncarnation: Incarnation?
+    package var minimumIncarnation: Incarnation?
     /// The subdirectory into which the existing data is moved, so that the node starts empty.
     package var setAside: String?
     /// Whether `warren recover --older-copy` of release 0.3.0 or earlier has ordered a forced recovery. The next start
@@ -31,7 +31,7 @@ package struct NextStart: Hashable, Sendable {
             let words = line.split(separator: " ").map(String.init)
             guard words.count == 2 else { continue }
             switch words[0] {
-            case "incarnation": leastIncarnation = UInt32(words[1]).map { Incarnation($0) }
+            case "incarnation": minimumIncarnation = UInt32(words[1]).map { Incarnation($0) }
             case "set-aside" where words[1].hasPrefix(NextStart.asidePrefix) && !words[1].contains("/"):
                 setAside = words[1]
             case "accept": acceptsOlderCopy = words[1] == "older-copy"
@@ -48,7 +48,7 @@ package struct NextStart: Hashable, Sendable {
             return try disk.syncDirectory()
         }
         var lines: [String] = []
-        if let leastIncarnation { lines.append("incarnation \(leastIncarnation.rawValue)\n") }
+        if let minimumIncarnation { lines.append("incarnation \(minimumIncarnation.rawValue)\n") }
         if let setAside { lines.append("set-aside \(setAside)\n") }
         if acceptsOlderCopy { lines.append("accept older-copy\n") }
         if isTrusted { lines.append("trust data\n") }
@@ -86,7 +86,7 @@ package struct NextStart: Hashable, Sendable {
         if names.contains(StoreIdentity.fileName), let found = try? StoreIdentity.read(from: disk) {
             // Peers remember this node's last incarnation, so keep counting from it after the data is moved away.
             let next = Incarnation(found.incarnation.rawValue + 1)
-            leastIncarnation = max(leastIncarnation ?? next, next)
+            minimumIncarnation = max(minimumIncarnation ?? next, next)
         }
         // Check free space only before the first file is moved. An interrupted move must always be completed.
         if !names.contains(name) { try NextStart.checkFreeSpace(for: names, on: disk) }

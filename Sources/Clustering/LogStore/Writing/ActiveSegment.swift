@@ -33,18 +33,18 @@ struct ActiveSegment<File: Sendable>: Sendable {
     /// Returns the file size needed for one more batch of records and the segment's footer.
     func lengthNeeded(for frameLength: Int, directoryLength: Int) -> Int {
         let footer = index.encoded.count + FrameSummary.size + directoryLength
-        return position + frameLength + SegmentFooter.pieceLength(footerLength: footer)
+        return position + frameLength + SegmentFooter.encodedLength(footerLength: footer)
     }
 
     /// The offset at which to write the footer and trailer, so that they end at the end of the file.
     var footerStart: Int {
-        max(position, fileLength - SegmentFooter.pieceLength(footerLength: index.encoded.count))
+        max(position, fileLength - SegmentFooter.encodedLength(footerLength: index.encoded.count))
     }
 
     mutating func skipToNextPage() { position = align(position, to: SegmentHeader.pageSize) }
 
     /// The number of bytes from the write position to the next page boundary.
-    var pageRest: Int { align(position, to: SegmentHeader.pageSize) - position }
+    var bytesToPageEnd: Int { align(position, to: SegmentHeader.pageSize) - position }
 
     /// Records that the file was extended with zeros to `length`.
     mutating func extended(to length: Int) { fileLength = max(fileLength, length) }

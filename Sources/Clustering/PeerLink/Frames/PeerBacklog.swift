@@ -6,7 +6,7 @@ package import Primitives
 /// events to be sent again.
 package struct PeerBacklog {
     /// The payload and flags of one outgoing frame.
-    package struct Piece {
+    package struct Chunk {
         package var parts: [Bytes]
         package var count: Int
         package var isContinued: Bool
@@ -45,12 +45,12 @@ package struct PeerBacklog {
     /// Removes and returns the payload of the next frame: a whole message, or a chunk of a large one.
     ///
     /// - Parameter announcesTotal: Whether a message's first chunk carries the length of the whole message.
-    package mutating func next(announcesTotal: Bool) -> Piece? {
+    package mutating func next(announcesTotal: Bool) -> Chunk? {
         invariant(!messages.isEmpty || byteCount == 0, "the byte count covers exactly the queued messages")
         guard var message = messages.popFirst() else { return nil }
         if message.count <= PeerFrame.wholeMessage {
             byteCount -= message.count
-            return Piece(parts: message.parts, count: message.count, isContinued: false, total: nil)
+            return Chunk(parts: message.parts, count: message.count, isContinued: false, total: nil)
         }
         let count = min(PeerFrame.chunkSize, message.count - message.sent)
         let total = announcesTotal && message.sent == 0 ? message.count : nil
@@ -59,7 +59,7 @@ package struct PeerBacklog {
         precondition(byteCount >= message.count - message.sent, "backlog bytes miscounted")
         let isContinued = message.sent < message.count
         if isContinued { messages.prepend(message) }
-        return Piece(parts: parts, count: count, isContinued: isContinued, total: total)
+        return Chunk(parts: parts, count: count, isContinued: isContinued, total: total)
     }
 }
 

@@ -16,13 +16,15 @@ package struct AuthenticatedPeer: Hashable, Sendable {
     /// The listening address that the peer advertises; nil if it runs an older release.
     package var listen: PeerAddress?
     /// How far the peer's data directory had advanced at startup; nil if it runs an older release.
-    package var found: StoreMark?
+    package var found: StartupLogPosition?
 }
 
 #if TEST_HOOKS
     extension AuthenticatedPeer {
         /// A peer of the simulator, which runs no handshake.
-        package init(simulated identity: PeerIdentity, cluster: ClusterID?, features: UInt64, found: StoreMark?) {
+        package init(
+            simulated identity: PeerIdentity, cluster: ClusterID?, features: UInt64, found: StartupLogPosition?
+        ) {
             self.init(
                 identity: identity, cluster: cluster, version: 0, features: features, attempt: 0, lane: 0, found: found)
         }
@@ -102,7 +104,7 @@ package struct PeerHandshake: Sendable {
         /// Where this node listens for its peers.
         package var listen: PeerAddress
         /// How far this node's data directory had advanced at startup, so that peers can detect a rollback.
-        package var found: StoreMark?
+        package var found: StartupLogPosition?
         /// Counts the attempts of the dialling process, so that the newer of two connections wins.
         package var attempt: UInt64 = 0
         /// 32 fresh random bytes.

@@ -55,7 +55,7 @@ struct PeerHello: Hashable, Sendable {
     /// The sender's listening address; nil if it runs an older release.
     var listen: PeerAddress?
     /// How far the sender's data directory had advanced at startup; nil for older releases. Sent only with `listen`.
-    var found: StoreMark?
+    var found: StartupLogPosition?
 
     func encode() -> Bytes {
         var writer = ByteWriter(capacity: 128)
@@ -88,7 +88,7 @@ struct PeerHello: Hashable, Sendable {
     init(
         protocols: ClosedRange<UInt16>, kind: PeerConnectionKind, lane: UInt16, cluster: ClusterID?,
         identity: PeerIdentity, to: NodeID, features: UInt64, attempt: UInt64, nonce: Bytes,
-        listen: PeerAddress? = nil, found: StoreMark? = nil
+        listen: PeerAddress? = nil, found: StartupLogPosition? = nil
     ) {
         precondition(nonce.count == PeerHello.nonceSize)
         self.protocols = protocols
@@ -135,6 +135,6 @@ struct PeerHello: Hashable, Sendable {
         let port: UInt16 = try reader.read()
         listen = PeerAddress(host: try reader.readString(limit: PeerHello.hostLimit), port: port)
         guard !reader.isAtEnd else { return }
-        found = StoreMark(incarnation: Incarnation(try reader.read()), frame: try reader.read())
+        found = StartupLogPosition(incarnation: Incarnation(try reader.read()), frame: try reader.read())
     }
 }

@@ -54,7 +54,7 @@ package struct PeerRefusal: Error, Hashable, Sendable {
     }
 
     /// Refuses a process whose node number is in use by a running node with another data directory.
-    package static func twice(_ node: NodeID) -> PeerRefusal {
+    package static func duplicateNode(_ node: NodeID) -> PeerRefusal {
         PeerRefusal(.stale, "\(node) is already running on another data directory; each node needs a unique number")
     }
 

@@ -72,9 +72,9 @@ package final class HeartbeatService: Sendable {
         }
 
         /// Queues a node for an admission decision. Only its newest request is kept, which bounds the queue.
-        mutating func note(stranger: AuthenticatedPeer) {
-            unknownPeers.removeAll { $0.identity.node == stranger.identity.node }
-            unknownPeers.append(stranger)
+        mutating func note(unknownPeer: AuthenticatedPeer) {
+            unknownPeers.removeAll { $0.identity.node == unknownPeer.identity.node }
+            unknownPeers.append(unknownPeer)
         }
 
         /// Stores a peer's refusal of this node, unless it is transient. One that requires action takes priority.

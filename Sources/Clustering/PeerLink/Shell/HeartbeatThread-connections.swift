@@ -279,7 +279,7 @@ extension HeartbeatThread {
         let storedRefusal = service.withShared { shared in
             let refusal = shared.refusal(of: peer.identity)
             // Ask the delegate whether to admit an unknown node, or whether an earlier refusal still applies.
-            if !isPeer || refusal != nil { shared.note(stranger: peer) }
+            if !isPeer || refusal != nil { shared.note(unknownPeer: peer) }
             return refusal
         }
         if let storedRefusal { return storedRefusal }
@@ -289,7 +289,7 @@ extension HeartbeatThread {
         if let current = peers.first(where: { $0.node == node })?.inbound?.peer?.identity,
             current.store != peer.identity.store, case .up = service.status(of: node)
         {
-            return .twice(node)
+            return .duplicateNode(node)
         }
         if let known = service.incarnation(of: node), known > peer.identity.incarnation {
             return .staleIncarnation(peer.identity, by: known)

@@ -24,7 +24,7 @@ extension PeerLinks: PeerConnectionOwner {
         if let current = peers[index].link?.peer?.identity, current.store != peer.identity.store,
             case .up = heartbeats.status(of: node)
         {
-            return .twice(node)
+            return .duplicateNode(node)
         }
         if let known = heartbeats.incarnation(of: node), known > peer.identity.incarnation {
             return .staleIncarnation(peer.identity, by: known)

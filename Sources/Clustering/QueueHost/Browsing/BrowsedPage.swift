@@ -48,7 +48,7 @@ package struct BrowsedPage: Equatable, Sendable {
     /// The number of messages that are now in the selected state.
     package var total = 0
     /// Whether any message in the queue has inherited a replaced job's place in the delivery order.
-    package var hasHeirs = false
+    package var hasInheritedPlaces = false
     private var size = 0
 
     package func isFull(limit: Int) -> Bool {
@@ -67,7 +67,7 @@ package struct BrowsedPage: Equatable, Sendable {
         scanned &+= page.scanned
         next = page.next
         total = page.total
-        if page.hasHeirs { hasHeirs = true }
+        if page.hasInheritedPlaces { hasInheritedPlaces = true }
     }
 }
 
@@ -87,7 +87,7 @@ extension BrowsedPage {
         }
         writer.writeVarint(UInt64(order.count))
         for id in order { writer.writeVarint(id.rawValue) }
-        if hasHeirs {
+        if hasInheritedPlaces {
             writer.write(1 as UInt8)
             for message in messages { writeOptional(message.place?.rawValue, into: &writer) }
         }
@@ -107,8 +107,8 @@ extension BrowsedPage {
             origins[group] = Int(clamping: try reader.readVarint())
         }
         for _ in 0..<(try reader.readVarint()) { order.append(MessageID(rawValue: try reader.readVarint())) }
-        hasHeirs = reader.isAtEnd ? false : try reader.read(UInt8.self) == 1
-        for index in messages.indices where hasHeirs {
+        hasInheritedPlaces = reader.isAtEnd ? false : try reader.read(UInt8.self) == 1
+        for index in messages.indices where hasInheritedPlaces {
             messages[index].place = try reader.readOptional().map { MessageID(rawValue: $0) }
         }
     }

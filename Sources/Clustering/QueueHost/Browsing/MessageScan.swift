@@ -14,9 +14,9 @@ package enum ScanGoal: String, Codable, Sendable {
 }
 
 /// Collects one page of a queue's messages from one replica, chunk by chunk. The caller passes each `request` to
-/// `QueueService.readPiece`, and the answer to `receive`, which may run on any thread. The caller may stop at any time.
+/// `QueueService.readScanChunk`, and the answer to `receive`, which may run on any thread. The caller may stop at any time.
 package struct MessageScan: Sendable {
-    package enum Obstacle: Error, Equatable {
+    package enum Failure: Error, Equatable {
         case notLeader
         case unreadable(MessageID)
     }
@@ -26,7 +26,7 @@ package struct MessageScan: Sendable {
     private let goal: ScanGoal
     private let limit: Int
     /// How many messages to request. It adapts to the last chunk's size, so that few are listed but not returned.
-    private var stride = QueuePiece.entryLimit
+    private var stride = ScanChunk.entryLimit
     private var found = BrowsedPage()
     private var hasBegun = false
 
@@ -42,14 +42,14 @@ package struct MessageScan: Sendable {
     package var page: BrowsedPage? { hasBegun ? found : nil }
 
     /// The request for the next chunk; nil when the page is complete.
-    package var request: PieceRequest? {
+    package var request: ScanChunkRequest? {
         if hasBegun && (found.next == nil || found.isFull(limit: limit)) { return nil }
-        var request = PieceRequest(
+        var request = ScanChunkRequest(
             state: selection.state, subject: .range(after: selection.after), end: selection.end, limit: stride,
             isFirst: !hasBegun)
         if goal == .deliveryOrder {
             request.subject = .deliveryOrder
-            request.limit = min(limit, QueuePiece.messageLimit)
+            request.limit = min(limit, ScanChunk.messageLimit)
         } else if let key = selection.job {
             request.subject = .job(key)
         } else if let ids = selection.ids {
@@ -66,43 +66,43 @@ package struct MessageScan: Sendable {
 
     /// - Parameter pause: called after every few messages, so that the caller can let other threads run.
     /// - Throws: if the scan cannot continue now. `page` stays valid.
-    package mutating func receive(_ answer: PieceAnswer, pause: () -> Void = {}) throws(Obstacle) {
+    package mutating func receive(_ answer: ScanChunkAnswer, pause: () -> Void = {}) throws(Failure) {
         switch answer {
         case .notLeader: throw .notLeader
         case .unreadable(let first):
             guard stride > 1 else { throw .unreadable(first) }
             // Retry one message at a time, so that the messages before the damaged entry are still returned.
             stride = 1
-        case .piece(let piece):
+        case .chunk(let chunk):
             hasBegun = true
-            found.end = piece.end
-            found.total = piece.total
-            if piece.places != nil { found.hasHeirs = true }
+            found.end = chunk.end
+            found.total = chunk.total
+            if chunk.places != nil { found.hasInheritedPlaces = true }
             guard goal != .deliveryOrder else {
-                found.order = piece.ranges.flatMap { range in range.ordinals.map { range.id(at: $0) } }
+                found.order = chunk.ranges.flatMap { range in range.ordinals.map { range.id(at: $0) } }
                 return
             }
             let before = found.scanned
-            let next = examine(piece, pause: pause)
+            let next = examine(chunk, pause: pause)
             invariant(found.messages.count <= limit, "a page stays within its limit")
             found.next = next
-            selection.after = next ?? piece.end
-            selection.end = piece.end
-            stride = min(2 * (found.scanned > before ? found.scanned - before : stride), QueuePiece.messageLimit)
+            selection.after = next ?? chunk.end
+            selection.end = chunk.end
+            stride = min(2 * (found.scanned > before ? found.scanned - before : stride), ScanChunk.messageLimit)
         }
     }
 
     /// Returns the ID after which the scan continues; nil at the end.
-    private mutating func examine(_ piece: QueuePiece, pause: () -> Void) -> MessageID? {
+    private mutating func examine(_ chunk: ScanChunk, pause: () -> Void) -> MessageID? {
         var last: MessageID?
         var parsed = (index: LogIndex.zero, table: MessageTable(headers: Bytes(), bodiesLength: 0))
         func stored(_ id: MessageID) -> (body: Bytes, time: WallTime, checksum: UInt32)? {
-            if let run = piece.heirs[id] { return (run.bytes, run.timestamp, CRC32C.checksum(run.bytes)) }
-            guard let entry = piece.entries[id.index] else { return nil }
+            if let run = chunk.replacements[id] { return (run.bytes, run.timestamp, CRC32C.checksum(run.bytes)) }
+            guard let entry = chunk.entries[id.index] else { return nil }
             if parsed.index != id.index { parsed = (id.index, MessageTable(entry)) }
             return parsed.table[Int(id.ordinal)].map { (entry.bodies[$0.range], entry.header.timestamp, $0.checksum) }
         }
-        for range in piece.ranges {
+        for range in chunk.ranges {
             for ordinal in range.ordinals {
                 if found.isFull(limit: limit) { return last }
                 let id = range.id(at: ordinal)
@@ -112,13 +112,13 @@ package struct MessageScan: Sendable {
                 guard let (body, time, checksum) = stored(id) else { continue }
                 var message = BrowsedMessage(
                     id: id, publishedAt: time, checksum: checksum, history: range.history,
-                    due: range.due, consumer: range.consumer, isReserved: range.isReserved, place: piece.places?[id])
-                if let due = range.due, due > piece.time { message.delay = due.milliseconds - piece.time.milliseconds }
-                let envelope = Self.annotated(body, with: piece.annotations[id])
-                if envelope.withUnsafeBytes({ selects(&message, $0, now: piece.time) }) { collect(message, envelope) }
+                    due: range.due, consumer: range.consumer, isReserved: range.isReserved, place: chunk.places?[id])
+                if let due = range.due, due > chunk.time { message.delay = due.milliseconds - chunk.time.milliseconds }
+                let envelope = Self.annotated(body, with: chunk.annotations[id])
+                if envelope.withUnsafeBytes({ selects(&message, $0, now: chunk.time) }) { collect(message, envelope) }
             }
         }
-        return piece.next
+        return chunk.next
     }
 
     /// Decides whether a message is selected, and if so sets its origin and reason.

@@ -7,7 +7,7 @@ extension Shard {
     func send(_ outgoing: OutgoingAppend, of replica: Replica) {
         invariant(replica.leadership != nil, "only a leader sends appends")
         // A member is a node with a specific data directory. Do not replicate to a node that runs on an unexpected one.
-        guard follows(outgoing.to, replica) else { return }
+        guard replicatesTo(outgoing.to, replica) else { return }
         guard replica.leadership?.waitingAppends[outgoing.to]?.isEmpty ?? true else {
             replica.leadership?.waitingAppends[outgoing.to]?.append(outgoing)
             return

@@ -30,7 +30,7 @@ extension Shard {
             guard isLimited else { continue }
             invariant(replica.raft.lastIndex == last.next, "the window counts the entry that was just proposed")
             leadership.pause = proposalWindow.proposed(bytes: size, after: bytes, now: now)
-            leadership.windowed.append((last.next, size))
+            leadership.entriesInWindow.append((last.next, size))
         }
     }
 
@@ -110,7 +110,7 @@ extension Shard {
     // MARK: Applying
 
     /// Applies committed entries up to the replica's quota for this tick, and returns whether the quota is used up.
-    func applyShare(_ replica: Replica, budget: inout Int) -> Bool {
+    func applyWithinQuota(_ replica: Replica, budget: inout Int) -> Bool {
         guard replica.group == .topology, topology.groupCount > 4_096 else {
             apply(replica, budget: &budget)
             return budget == 0
@@ -131,7 +131,7 @@ extension Shard {
     /// Applies the committed entries that are in memory, up to the budget.
     private func apply(_ replica: Replica, budget: inout Int) {
         guard replica.machine != nil else { return }
-        invariant(!replica.listed.isIdle, "an idle replica receives its missed events before it applies entries")
+        invariant(!replica.workFlags.isIdle, "an idle replica receives its missed events before it applies entries")
         let before = replica.applied
         while replica.applied < replica.applicableIndex, budget > 0, !replica.isApplyPaused {
             let index = replica.applied.next

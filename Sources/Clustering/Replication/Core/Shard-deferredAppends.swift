@@ -8,17 +8,17 @@ import Raft
 extension Shard {
     /// Returns the followers that are sent the next entry immediately. Deferring large entries would save little.
     func recipients(_ replica: Replica) -> RaftCore.Recipients {
-        let isLarge = replica.leadership?.pending.byteCount ?? 0 >= ShardConfiguration.spareBytesLimit / 2
+        let isLarge = replica.leadership?.pending.byteCount ?? 0 >= ShardConfiguration.deferredBytesLimit / 2
         guard replica.machine?.isUrgent == false, replica.isServing, !isLarge else { return .all }
         return replica.thrifty.recipients(at: now)
     }
 
-    /// Counts an entry that some followers were not sent yet, and sends all deferred entries at `spareBytesLimit`.
+    /// Counts an entry that some followers were not sent yet, and sends all deferred entries at `deferredBytesLimit`.
     func deferAppend(_ replica: Replica, _ entry: Entry) {
         guard inPlace(&replica.raft, { $0.hasDeferredAppends }) else { return }
         if replica.thrifty.heldSince == nil { scheduleDeferred(of: replica) }
         replica.thrifty.hold(bytes: entry.bytes.count, at: now)
-        guard replica.thrifty.heldBytes >= ShardConfiguration.spareBytesLimit else { return }
+        guard replica.thrifty.heldBytes >= ShardConfiguration.deferredBytesLimit else { return }
         flushDeferred(replica)
         if !isQuorumLate(replica) { replica.thrifty.quorumWasQuick() }
     }
@@ -28,13 +28,13 @@ extension Shard {
     }
 
     func sendDeferredAppends() {
-        for group in pendingWork.spares.take(due: now) {
+        for group in pendingWork.deferred.take(due: now) {
             guard let replica = replicas[group] else { continue }
-            replica.listed.hasDeferred = false
+            replica.workFlags.hasDeferred = false
             if replica.leadership?.deferredUntil != nil { enqueue(replica) }
             guard let since = replica.thrifty.heldSince else { continue }
             let isSlow = replica.raft.hasUncommitted && isQuorumLate(replica)
-            guard isSlow || now - since >= ShardConfiguration.spareDelay else {
+            guard isSlow || now - since >= ShardConfiguration.deferredAppendDelay else {
                 scheduleDeferred(of: replica)
                 continue
             }
@@ -49,9 +49,9 @@ extension Shard {
 
     /// Schedules a check of the group's deferred appends and commands. They share a timer to save wake-ups.
     func scheduleDeferred(of replica: Replica) {
-        guard !replica.listed.hasDeferred else { return }
-        replica.listed.hasDeferred = true
-        pendingWork.spares.add(replica.group, by: now + ShardConfiguration.slowQuorumDelay)
+        guard !replica.workFlags.hasDeferred else { return }
+        replica.workFlags.hasDeferred = true
+        pendingWork.deferred.add(replica.group, by: now + ShardConfiguration.slowQuorumDelay)
     }
 
     func flushDeferred(_ replica: Replica) {

@@ -10,12 +10,12 @@ extension Shard {
         let base = replica.locations.base
         let needed = replica.locations.first(from: replica.tail.first)?.index ?? base.next
         var end = min(needed, base.next)
-        if replica.refersToNothing { end = max(end, min(replica.applied.next, replica.locations.end)) }
-        end = min(end, replica.heldByFollowers.next)
+        if replica.hasNoLiveEntries { end = max(end, min(replica.applied.next, replica.locations.end)) }
+        end = min(end, replica.lowestFollowerMatch.next)
         while replica.tail.first < end, !replica.tail.isEmpty { cache.freed(replica.tail.dropFirst()) }
         invariant(replica.tail.first <= replica.locations.end, "an entry leaves the cache only once it is on disk")
         // Free the buffer here too: a slow disk or follower can keep entries cached beyond the replica's last sweep.
-        if !replica.listed.isActive && !replica.hasClients { replica.tail.releaseBuffer() }
+        if !replica.workFlags.isActive && !replica.hasClients { replica.tail.releaseBuffer() }
     }
 
     func dropCachedEntries(of replica: Replica) {

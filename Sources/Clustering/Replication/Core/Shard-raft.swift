@@ -7,7 +7,7 @@ import Topology
 extension Shard {
     /// Runs a step of the Raft core and performs the resulting actions.
     func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void) {
-        if replica.listed.isIdle { idle.wake(replica) }
+        if replica.workFlags.isIdle { idle.wake(replica) }
         step(replica, incoming: [], body)
     }
 
@@ -17,20 +17,20 @@ extension Shard {
         ready.removeAll()
         body(&replica.raft, &ready)
         perform(replica, incoming: incoming)
-        if readiness.hasLate { readiness.noteProgress(replica) }
-        while let group = pendingWork.suspectedAgain.popLast() {
+        if readiness.hasLagging { readiness.noteProgress(replica) }
+        while let group = pendingWork.suspectedLeaders.popLast() {
             if let replica = replicas[group] { leaderSuspected(replica) }
         }
         reportEligibility()
     }
 
     /// Schedules a message that tells the leader that this replica has regained the right to vote or lead.
-    func eligibilityChanged(_ replica: Replica) { pendingWork.permitted.append(replica.group) }
+    func eligibilityChanged(_ replica: Replica) { pendingWork.regainedEligibility.append(replica.group) }
 
     /// Makes followers that have regained the right to vote or lead say so, by resending their last append reply. An
     /// idle leader sends no appends, so it would not find out otherwise.
     func reportEligibility() {
-        while let group = pendingWork.permitted.popLast() {
+        while let group = pendingWork.regainedEligibility.popLast() {
             guard let replica = replicas[group], let leader = replica.knownLeader, leader != node else { continue }
             step(replica) { $0.retransmit(leader, into: &$1) }
         }
@@ -127,8 +127,8 @@ extension Shard {
     func append(_ replica: Replica, _ entry: Entry) {
         invariant(entry.group == replica.group, "an entry is written to its own group's log")
         invariant(replica.raft.term(at: entry.index) == entry.term, "the entry written is the one that Raft appended")
-        if histories.needsRecord && !replica.peers.isEmpty {
-            histories.recordBeforeEntries(isNewTerm: entry.header.kind == .noop)
+        if startHistories.needsRecord && !replica.peers.isEmpty {
+            startHistories.recordBeforeEntries(isNewTerm: entry.header.kind == .noop)
         }
         replica.tail.append(entry)
         replica.groupTime.adjust(to: entry.header.timestamp, at: now)
@@ -161,7 +161,7 @@ extension Shard {
 
     func send(_ message: RaftMessage, to node: NodeID, group: GroupID) {
         switch message {
-        case .vote, .voteReply: histories.send(beforeVoteTo: node)
+        case .vote, .voteReply: startHistories.send(beforeVoteTo: node)
         default: break
         }
         peers.outboxes[node]?.outbox.append(.raft, group: group) { message.encode(into: &$0) }
@@ -186,7 +186,7 @@ extension Shard {
             if !replica.isVolatile { reports.times.elections.note(now - replica.election.campaignedAt) }
             replica.leadership = Leadership(now: now)
             // Send the voters this node's log position again: the vote requests may have preceded its own vote's sync.
-            for peer in replica.peers { histories.send(beforeVoteTo: peer) }
+            for peer in replica.peers { startHistories.send(beforeVoteTo: peer) }
             replica.machine?.didBecomeLeader()
             if !replica.isVolatile {
                 output.events.append(.becameLeader(replica.group, replica.raft.term, after: before))
@@ -216,7 +216,7 @@ extension Shard {
             reports.note(.leaderLost(last, lastAppend: replica.election.lastAppend), of: replica, at: now)
         }
         leaders.setLeader(of: replica, from: replica.knownLeader, to: leader)
-        if leader == nil { campaigns.noteLeaderless(replica) } else { campaigns.noteLed(replica) }
+        if leader == nil { campaigns.noteLeaderless(replica) } else { campaigns.endElection(replica) }
         if leader == nil {
             if replica.election.campaignAt == nil { campaigns.scheduleAfterLeaderLoss(replica) }
         } else {
@@ -232,7 +232,7 @@ extension Shard {
         }
         // An append that was in flight when its sender died must not restore that node as the leader.
         if let leader, leader != node, peers[leader]?.isSuspected ?? false {
-            pendingWork.suspectedAgain.append(replica.group)
+            pendingWork.suspectedLeaders.append(replica.group)
         }
     }
 
@@ -309,11 +309,11 @@ extension Shard {
         // If the group is unknown here, its creation may be committed but not applied yet, so apply the metadata now.
         if replicas[group] == nil { applyTopologySoon() }
         guard let replica = replicas[group] else { return }
-        if replica.listed.isIdle { idle.wake(replica) }
+        if replica.workFlags.isIdle { idle.wake(replica) }
         lossRecovery.skipForgottenTerms(replica)
         // A request may come from a member of a newer configuration. Replies count only from known members.
         if message.isReply && !isMember(node, of: replica) {
-            guard case .appendReply(var reply) = message, follows(node, replica) else { return }
+            guard case .appendReply(var reply) = message, replicatesTo(node, replica) else { return }
             reply.mayVote = false
             reply.mayLead = false
             return receive(.appendReply(reply), entries, replica, from: node)

@@ -31,8 +31,8 @@ private struct SweepTimeouts {
 extension Shard {
     /// Includes the replica in the next periodic sweep.
     func stayActive(_ replica: Replica) {
-        guard !replica.listed.isActive else { return }
-        replica.listed.isActive = true
+        guard !replica.workFlags.isActive else { return }
+        replica.workFlags.isActive = true
         pendingWork.sweep.add(replica.group, by: now + configuration.sweepInterval)
     }
 
@@ -44,7 +44,7 @@ extension Shard {
         for group in groups {
             guard let replica = replicas[group] else { continue }
             idle.wake(replica)
-            replica.listed.isActive = false
+            replica.workFlags.isActive = false
             if let leadership = replica.leadership { sweepLeader(replica, leadership, timeouts) }
             logBudget.estimate(replica)
             snapshotTaker.takeIfWorthwhile(replica)
@@ -55,7 +55,7 @@ extension Shard {
             logVerifier.renewTermIfDue(replica)
             if replica.snapshots.isDamaged { snapshotTaker.renew(replica) }
             idle.rest(replica)
-            if !replica.listed.isActive && !replica.hasClients { replica.releaseMemory() }
+            if !replica.workFlags.isActive && !replica.hasClients { replica.releaseMemory() }
         }
         logBudget.enforce(activeGroups: groups.count)
     }
@@ -80,8 +80,8 @@ extension Shard {
             stayActive(replica)
             enqueue(replica)
         }
-        for peer in replica.peers where peers[peer]?.isLinked ?? false && follows(peer, replica) {
-            guard replica.raft.awaitsReply(from: peer) || replica.isReconciling && replica.owesSync(peer) else {
+        for peer in replica.peers where peers[peer]?.isLinked ?? false && replicatesTo(peer, replica) {
+            guard replica.raft.awaitsReply(from: peer) || replica.isReconciling && replica.awaitsDurableAck(peer) else {
                 replica.followers.heard[peer] = nil
                 continue
             }

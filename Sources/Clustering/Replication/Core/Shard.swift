@@ -75,9 +75,9 @@ package final class Shard {
     ) {
         self.init(0, node: node, recovered, configuration, services: services, seed: seed, now: now)
         for peer in peers { addPeer(peer) }
-        histories.restore(recovered)
+        startHistories.restore(recovered)
         for group in recovered.groups where hosts(group.group) { lifecycle.restore(group) }
-        histories.write()
+        startHistories.write()
         followMembers()
         finishRestoring()
     }
@@ -116,13 +116,13 @@ package final class Shard {
 
     func finishRestoring() {
         // Create any replica that the metadata snapshot lists but recovery missed, because its records are damaged.
-        hostQueuesOfMetadata()
+        reconcileReplicas()
         stores.metadataRestored()
         readiness.replicasRestored()
     }
 
     /// Removes and creates replicas so that they agree with the metadata.
-    func hostQueuesOfMetadata() {
+    func reconcileReplicas() {
         lifecycle.removeDeleted(at: topologyApplied)
         lifecycle.hostAllQueues()
     }
@@ -135,7 +135,9 @@ package final class Shard {
     package var isMetadataCurrent: Bool { topology.incarnation(of: node) == incarnation }
 
     /// The cluster's initial members; empty until the cluster is bootstrapped.
-    package var founders: [GroupDescriptor.Member] { replicas[.topology]?.founding.members ?? mainState.founders }
+    package var initialMembers: [GroupDescriptor.Member] {
+        replicas[.topology]?.initialDescriptor.members ?? mainState.initialMembers
+    }
 
     /// Returns a request ID that is unique in this process, for disk reads, follower requests and state machines alike.
     func nextRequestID() -> UInt64 {
@@ -181,7 +183,7 @@ package final class Shard {
         guard replicas[.topology] == nil, let first = members.map(\.node).min() else { return }
         lifecycle.create(.topology, GroupDescriptor(members: members, preferredLeader: first))
         // If disk damage lost only the metadata group's creation record, the recovered metadata already lists queues.
-        hostQueuesOfMetadata()
+        reconcileReplicas()
     }
 
     /// Removes a replica because a committed command deleted its group.
@@ -189,14 +191,14 @@ package final class Shard {
     func removeReplica(_ group: GroupID, at index: LogIndex) {
         replicas[group]?.machine?.willBeRemoved()
         guard let replica = replicas.removeValue(forKey: group) else { return }
-        service(for: replica.founding.kind)?.replicaRemoved(group)
+        service(for: replica.initialDescriptor.kind)?.replicaRemoved(group)
         replica.leadership?.release(from: &proposalWindow)
         idle.replicaRemoved(group)
         logBudget.forget(group)
         readiness.replicaRemoved(group)
         membership.end(replica)
         leaders.setLeader(of: replica, from: replica.knownLeader, to: nil)
-        campaigns.noteLed(replica)
+        campaigns.endElection(replica)
         dropCachedEntries(of: replica)
         var locations: [EntryLocation] = []
         replica.locations.forEach { locations.append($0) }
@@ -209,8 +211,8 @@ package final class Shard {
     }
 
     func enqueue(_ replica: Replica) {
-        guard !replica.listed.isQueued else { return }
-        replica.listed.isQueued = true
+        guard !replica.workFlags.isQueued else { return }
+        replica.workFlags.isQueued = true
         pendingWork.queued.append(replica.group)
     }
 
@@ -233,21 +235,21 @@ package final class Shard {
         var postponed: [GroupID] = []
         while let group = pendingWork.queued.popFirst() {
             guard let replica = replicas[group] else { continue }
-            if replica.listed.isIdle { idle.wake(replica) }
-            replica.listed.isQueued = false
-            let isOutOfBudget = applyShare(replica, budget: &budget)
+            if replica.workFlags.isIdle { idle.wake(replica) }
+            replica.workFlags.isQueued = false
+            let isOutOfBudget = applyWithinQuota(replica, budget: &budget)
             propose(replica)
             if replica.isReconciling { membership.advance(replica) }
             if !replica.reads.isEmpty { linearizableReads.answerApplied(replica) }
             if group == .topology { metadataQueries.metadataAdvanced() }
             let hasOutputLeft = replica.machine?.flush() ?? false
-            if replica.refersToNothing && !hasOutputLeft { dropUnneeded(replica) }
+            if replica.hasNoLiveEntries && !hasOutputLeft { dropUnneeded(replica) }
             if replica.machine?.isUrgent ?? false, replica.raft.needsCommitBroadcast {
                 step(replica) { $0.broadcastCommit(into: &$1) }
             }
             let isUnfinished = (isOutOfBudget && replica.applied < replica.raft.commit) || hasOutputLeft
-            if isUnfinished && !replica.listed.isQueued {
-                replica.listed.isQueued = true
+            if isUnfinished && !replica.workFlags.isQueued {
+                replica.workFlags.isQueued = true
                 postponed.append(group)
             }
         }
@@ -319,7 +321,7 @@ package final class Shard {
         stores.runTimers()
         membership.runTimers()
         copyVerifier.runTimers()
-        histories.runTimers()
+        startHistories.runTimers()
         metadataQueries.runTimers()
         clock.runTimers()
         sweep()

@@ -12,11 +12,11 @@ final class ShardComponents {
     let snapshotReceiver: SnapshotReceiver
     let repair: EntryRepair
     let logVerifier: LogVerifier
-    let histories: StartHistoryExchange
+    let startHistories: StartHistoryExchange
     let copyVerifier: CopyVerifier
-    let epochs: EpochFounder
+    let epochs: EpochStarter
     let rollbacks: RollbackDetector
-    let stores: StoreRegistry
+    let stores: DirectoryRegistry
     let lossRecovery: LossRecovery
     let idle: IdleReplicas
     let campaigns: CampaignScheduler
@@ -44,11 +44,11 @@ final class ShardComponents {
         snapshotReceiver = SnapshotReceiver(shard)
         repair = EntryRepair(shard)
         logVerifier = LogVerifier(shard)
-        histories = StartHistoryExchange(shard)
+        startHistories = StartHistoryExchange(shard)
         copyVerifier = CopyVerifier(shard)
-        epochs = EpochFounder(shard)
+        epochs = EpochStarter(shard)
         rollbacks = RollbackDetector(shard)
-        stores = StoreRegistry(shard)
+        stores = DirectoryRegistry(shard)
         lossRecovery = LossRecovery(shard)
         idle = IdleReplicas(shard)
         campaigns = CampaignScheduler(shard)
@@ -74,7 +74,7 @@ final class ShardComponents {
         next = min(next, min(metadataProposer.nextDeadline, metadataQueries.nextDeadline))
         next = min(next, membership.nextDeadline)
         next = min(next, min(stores.nextDeadline, copyVerifier.nextDeadline))
-        next = min(next, min(histories.nextDeadline, clock.nextDeadline))
+        next = min(next, min(startHistories.nextDeadline, clock.nextDeadline))
         return min(next, idle.nextDeadline)
     }
 }
@@ -89,11 +89,11 @@ extension Shard {
     var snapshotReceiver: SnapshotReceiver { components.snapshotReceiver }
     package var repair: EntryRepair { components.repair }
     var logVerifier: LogVerifier { components.logVerifier }
-    package var histories: StartHistoryExchange { components.histories }
+    package var startHistories: StartHistoryExchange { components.startHistories }
     package var copyVerifier: CopyVerifier { components.copyVerifier }
-    package var epochs: EpochFounder { components.epochs }
+    package var epochs: EpochStarter { components.epochs }
     package var rollbacks: RollbackDetector { components.rollbacks }
-    package var stores: StoreRegistry { components.stores }
+    package var stores: DirectoryRegistry { components.stores }
     package var lossRecovery: LossRecovery { components.lossRecovery }
     package var idle: IdleReplicas { components.idle }
     package var campaigns: CampaignScheduler { components.campaigns }
@@ -115,8 +115,8 @@ extension Shard {
 
 extension Shard: MembershipReconcilerHost, ReplicaReadinessHost, SnapshotTakerHost, SnapshotJobsHost,
     SnapshotSenderHost, SnapshotReceiverHost, EntryRepairHost, LogVerifierHost, StartHistoryExchangeHost,
-    RollbackDetectorHost, StoreRegistryHost, LossRecoveryHost, CampaignSchedulerHost, LeadershipBalancerHost,
+    RollbackDetectorHost, DirectoryRegistryHost, LossRecoveryHost, CampaignSchedulerHost, LeadershipBalancerHost,
     LeaderDirectoryHost, AbsenceDetectorHost, MetadataQueriesHost, MetadataProposerHost, ReplicaLifecycleHost,
     EntryLoaderHost, LinearizableReadsHost, CatchUpSchedulerHost, LogBudgetHost, ReplicaHealerHost,
-    CopyVerifierHost, EpochFounderHost, PeerAdmissionHost
+    CopyVerifierHost, EpochStarterHost, PeerAdmissionHost
 {}

@@ -45,9 +45,9 @@ package struct ShardConfiguration: Sendable {
     /// A leader that is waiting for a quorum steps down after this long without progress.
     package var stallLimit = Interval.seconds(1)
     /// How long appends are deferred for followers that the quorum does not need.
-    package static let spareDelay = Interval.milliseconds(10)
+    package static let deferredAppendDelay = Interval.milliseconds(10)
     /// Deferred appends are sent early once they reach this size.
-    package static let spareBytesLimit = 256 << 10
+    package static let deferredBytesLimit = 256 << 10
     /// Deferred appends are sent early if the quorum makes no progress for this long.
     package static let slowQuorumDelay = Interval.milliseconds(2)
     /// After slow commits, a leader sends entries to all followers at once, not just a quorum, for at most this long.

@@ -105,7 +105,7 @@ package enum ShardEvent: Equatable, Sendable {
     /// The logs of this node and a peer have diverged after a data directory was restored from an older copy.
     case historiesDiverged(from: NodeID)
     /// A forced recovery has started this epoch, and these nodes took part in it.
-    case epochEntered(UInt16, founders: [NodeID])
+    case epochEntered(UInt16, initialMembers: [NodeID])
     /// A connected peer took no part in the forced recovery.
     case leftOutOfEpoch(node: NodeID, store: StoreID)
     /// The recovered metadata has no queue for this replica, whose log ended at this index.

@@ -32,7 +32,7 @@ package struct ThriftyReplication {
 
     package mutating func quorumWasSlow(at now: Instant, _ configuration: ShardConfiguration) {
         turn += 1
-        pause = min(max(pause * 2, ShardConfiguration.spareDelay), ShardConfiguration.thriftyPauseLimit)
+        pause = min(max(pause * 2, ShardConfiguration.deferredAppendDelay), ShardConfiguration.thriftyPauseLimit)
         pausedUntil = now + pause
     }
 }

@@ -24,7 +24,7 @@ extension Shard {
     package func progress(of group: GroupID) -> GroupProgress? {
         guard let replica = replicas[group] else { return nil }
         // An idle replica may not have been told yet that its leader has failed.
-        let leader = replica.knownLeader.flatMap { replica.listed.isIdle && !isUp($0) ? nil : $0 }
+        let leader = replica.knownLeader.flatMap { replica.workFlags.isIdle && !isUp($0) ? nil : $0 }
         return GroupProgress(
             leader: leader, members: replica.descriptor.members.map(\.node), term: replica.raft.term,
             lastIndex: replica.raft.lastIndex, commit: replica.raft.commit, applied: replica.applied,

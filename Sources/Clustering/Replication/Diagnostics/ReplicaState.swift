@@ -20,7 +20,7 @@ package struct ReplicaState: Hashable, Sendable {
     /// Whether the replica may vote. It may not if its disk may have lost a vote or an acknowledged entry.
     package var mayVote: Bool
     /// False while the log must be checked against a leader's, after lost entries or a crash in a snapshot transfer.
-    package var isJoined: Bool
+    package var isLogVerified: Bool
     /// Whether the replica is lost when the node's process exits.
     package var isVolatile: Bool
 
@@ -69,7 +69,7 @@ extension Shard {
             leader: replica.knownLeader, lastIndex: replica.raft.lastIndex, commit: replica.raft.commit,
             applied: replica.applied, isServing: replica.isServing, configurationIndex: replica.configurationIndex,
             isVoter: replica.isVoter, durable: replica.raft.durableIndex, mayVote: replica.raft.mayVoteNow,
-            isJoined: !replica.verification.isWaiting, isVolatile: replica.isVolatile)
+            isLogVerified: !replica.verification.isWaiting, isVolatile: replica.isVolatile)
     }
 }
 

@@ -24,8 +24,8 @@ package final class NodeDriver {
     package private(set) var peers: PeerDriver!
     /// The receiver of the node's output and events. It must be set before `start`.
     package weak var delegate: (any NodeDelegate)?
-    /// The interval at which the peers' log positions are saved; see `KnownStores`.
-    package var knownStoresInterval = Interval.seconds(5)
+    /// The interval at which the peers' log positions are saved; see `PeerLogPositions`.
+    package var peerLogPositionsInterval = Interval.seconds(5)
     unowned let shell: any NodeShell
 
     private var nextFlush = NextFlush.unplanned
@@ -33,19 +33,19 @@ package final class NodeDriver {
     private var needsFlush = false
     private var timerDeadline = Instant.distantFuture
     /// The peers' log positions as last read from, or submitted to, the disk.
-    private var savedStores: [StoreID: ProcessFrame]
+    private var savedPositions: [StoreID: ProcessFrame]
     private var nextSave = Instant.zero
 
     /// - Parameters:
     ///   - shard: a main shard whose workers have been started.
     ///   - mayHaveJoiners: see `NodeConfiguration`.
-    package init(_ shard: Shard, directory: DirectoryFacts, mayHaveJoiners: Bool = false, shell: any NodeShell) {
+    package init(_ shard: Shard, directory: DirectoryInfo, mayHaveUnlistedPeers: Bool = false, shell: any NodeShell) {
         self.shard = shard
         self.shell = shell
-        savedStores = directory.knownStores
-        shard.histories.remember(directory.knownStores)
+        savedPositions = directory.peerLogPositions
+        shard.startHistories.remember(directory.peerLogPositions)
         shard.copyVerifier.start(isCopy: directory.isCopy, isTrusted: directory.isTrusted)
-        peers = PeerDriver(self, mayHaveJoiners: mayHaveJoiners)
+        peers = PeerDriver(self, mayHaveUnlistedPeers: mayHaveUnlistedPeers)
     }
 
     /// Runs the first tick. The shell then calls `ticked` periodically.
@@ -57,7 +57,7 @@ package final class NodeDriver {
     /// Runs the last tick. After a restart, the saved log positions may be the only evidence of a peer's rollback.
     package func stop() {
         flush()
-        saveKnownStores()
+        savePeerLogPositions()
     }
 
     // MARK: Ticks
@@ -120,17 +120,17 @@ package final class NodeDriver {
 
     package func ticked() {
         delegate?.observe(.tick(shell.now))
-        if !shard.workers.isEmpty { shard.histories.noteDurable(frame: shell.lastFrame) }
+        if !shard.workers.isEmpty { shard.startHistories.noteDurable(frame: shell.lastFrame) }
         peers.ticked()
-        if nextSave <= shell.now { saveKnownStores() }
+        if nextSave <= shell.now { savePeerLogPositions() }
         setNeedsFlush()
     }
 
-    private func saveKnownStores() {
-        nextSave = shell.now + knownStoresInterval
+    private func savePeerLogPositions() {
+        nextSave = shell.now + peerLogPositionsInterval
         peers.noteFrames()
-        guard case let known = shard.rollbacks.knownStores, known != savedStores else { return }
-        savedStores = known
+        guard case let known = shard.rollbacks.peerLogPositions, known != savedPositions else { return }
+        savedPositions = known
         // Renew the stamp, so that a backup restored over the existing files is detected by its outdated stamp.
         if shard.trust.mayVote && !shard.trust.awaitsVerification { shell.renewStamp() }
         shell.save(known)
@@ -162,7 +162,7 @@ package final class NodeDriver {
     // MARK: The node log
 
     package func logCompleted(_ completions: [LogCompletion]) {
-        shard.histories.noteDurable(frame: shell.lastFrame)
+        shard.startHistories.noteDurable(frame: shell.lastFrame)
         shard.logCompleted(completions, now: shell.now)
         if nextFlush == .unplanned { flush() }
     }
@@ -199,16 +199,16 @@ package final class NodeDriver {
 }
 
 /// Information about a data directory, read at startup from the files next to the log.
-package struct DirectoryFacts: Sendable {
+package struct DirectoryInfo: Sendable {
     /// The log positions of the peers' data directories, as saved by an earlier process.
-    let knownStores: [StoreID: ProcessFrame]
+    let peerLogPositions: [StoreID: ProcessFrame]
     /// Whether the data directory is a file-level copy; see `DirectoryStamp`.
     let isCopy: Bool
     /// Whether an operator has run `warren recover` since the last start.
     let isTrusted: Bool
 
     package init(on disk: some Disk, isCopy: Bool, isTrusted: Bool) {
-        knownStores = KnownStores.read(from: disk)
+        peerLogPositions = PeerLogPositions.read(from: disk)
         self.isCopy = isCopy
         self.isTrusted = isTrusted
     }

@@ -18,13 +18,13 @@ package protocol NodeShell: AnyObject {
     func lendSegment()
     /// Rewrites the file `stamp` in the background; see `DirectoryStamp`. It may fail.
     func renewStamp()
-    /// Writes ``KnownStores`` in the background, after the stamp. It may fail.
-    func save(_ knownStores: [StoreID: ProcessFrame])
+    /// Writes ``PeerLogPositions`` in the background, after the stamp. It may fail.
+    func save(_ peerLogPositions: [StoreID: ProcessFrame])
 
     /// Adds the shard's new peers to the peer links, and removes the peers that are not in `kept`.
     func updatePeers(keeping kept: [NodeID])
     /// Sets the cluster information that this node sends in handshakes.
-    func announce(_ report: StoreReport, cluster: ClusterID?)
+    func announce(_ report: DirectoryReport, cluster: ClusterID?)
     /// Sets, for each peer, the hash of the groups that this node leads, which heartbeats carry.
     func publish(digests: [NodeID: UInt64])
 

@@ -13,17 +13,17 @@ package final class PeerDriver: PeerLinksDelegate {
     private let admission: PeerAdmission
     /// Nil once the data directory belongs to a cluster.
     package private(set) var formation: Formation?
-    private let mayHaveJoiners: Bool
+    private let mayHaveUnlistedPeers: Bool
     private let startedAt: Instant
 
-    init(_ node: NodeDriver, mayHaveJoiners: Bool) {
+    init(_ node: NodeDriver, mayHaveUnlistedPeers: Bool) {
         self.node = node
-        self.mayHaveJoiners = mayHaveJoiners
+        self.mayHaveUnlistedPeers = mayHaveUnlistedPeers
         shard = node.shard
         shell = node.shell
         startedAt = node.shell.now
         admission = PeerAdmission(node.shard)
-        guard shard.founders.isEmpty else { return }
+        guard shard.initialMembers.isEmpty else { return }
         formation = Formation(node: shard.node, store: shard.store, configured: shard.peerNodes + [shard.node])
     }
 
@@ -43,7 +43,7 @@ package final class PeerDriver: PeerLinksDelegate {
 
     /// Every node derives the cluster ID from the initial members, so it needs no separate consensus.
     package var clusterID: ClusterID? {
-        let members = shard.founders
+        let members = shard.initialMembers
         guard !members.isEmpty else { return nil }
         var high = SeededRandom(seed: 0)
         var low = SeededRandom(seed: 1)
@@ -55,24 +55,24 @@ package final class PeerDriver: PeerLinksDelegate {
     }
 
     private func act(on decision: Formation.Decision) {
-        let delay = mayHaveJoiners ? Formation.joinersTimeout : formation?.foundingDelay ?? .zero
+        let delay = mayHaveUnlistedPeers ? Formation.joinersTimeout : formation?.bootstrapDelay ?? .zero
         switch decision {
         case .wait: break
         case .found where shell.now - startedAt < delay: break
         case .found(let members):
             shell.note(.founding(members))
             join(members)
-        case .join(let founders):
-            shell.note(.joining(founders))
-            join(founders)
+        case .join(let initialMembers):
+            shell.note(.joining(initialMembers))
+            join(initialMembers)
         }
     }
 
-    private func join(_ founders: [GroupDescriptor.Member]) {
+    private func join(_ initialMembers: [GroupDescriptor.Member]) {
         let waiting = formation?.waiting ?? []
         formation = nil
-        shard.found(members: founders, now: shell.now)
-        shell.announce(StoreReport(members: founders), cluster: clusterID)
+        shard.found(members: initialMembers, now: shell.now)
+        shell.announce(DirectoryReport(members: initialMembers), cluster: clusterID)
         // Reconnect to the peers that are still waiting for a cluster: the handshake tells them its initial members.
         shell.execute { [self] in for peer in waiting { reset(peer, .closed) } }
         node.setNeedsFlush()
@@ -174,11 +174,11 @@ package final class PeerDriver: PeerLinksDelegate {
 
     package func name(of node: NodeID) -> String? { shard.topology.node(node)?.name }
 
-    /// Handles a new data connection to a peer. `bootstrap` is the peer's encoded `StoreReport`.
+    /// Handles a new data connection to a peer. `bootstrap` is the peer's encoded `DirectoryReport`.
     package func peerLinkUp(_ peer: PeerIdentity, bootstrap: Bytes) {
         if formation != nil {
             do throws(DecodingFailure) {
-                let report = try StoreReport(decoding: bootstrap)
+                let report = try DirectoryReport(decoding: bootstrap)
                 if let decision = formation?.reported(by: peer.node, store: peer.store, report: report) {
                     act(on: decision)
                 }
@@ -250,7 +250,7 @@ package final class PeerDriver: PeerLinksDelegate {
             if let linked, links.isRolledBack(linked) { shard.rollbacks.noteRollback(linked) }
             guard case .up = links.liveness(of: peer), let heartbeat = links.lastHeartbeat(of: peer) else { continue }
             if let linked, linked.incarnation == heartbeat.incarnation, let frame = heartbeat.frame {
-                shard.histories.heard(linked, frame: frame)
+                shard.startHistories.heard(linked, frame: frame)
             }
             shard.clock.receive(heartbeat.wall, sequence: heartbeat.sequence, from: peer, now: shell.now)
             shard.leaders.receive(digest: heartbeat.digest, from: peer, now: shell.now)
@@ -262,7 +262,7 @@ package final class PeerDriver: PeerLinksDelegate {
 
     /// Gives the rollback detector the latest log positions that heartbeats have reported for a data directory.
     package func noteFrames(of peer: PeerIdentity) {
-        shard.histories.heard(links?.frames(of: peer.store) ?? [], of: peer)
+        shard.startHistories.heard(links?.frames(of: peer.store) ?? [], of: peer)
     }
 
     func noteFrames() {

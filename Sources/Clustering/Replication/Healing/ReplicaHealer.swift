@@ -10,7 +10,7 @@ protocol ReplicaHealerHost: ShardContext {
     var planted: BugSwitch<ShardBug> { get }
 
     func reaches(_ other: NodeID) -> Bool
-    func clusterStore(of node: NodeID) -> StoreID?
+    func registeredDirectory(of node: NodeID) -> StoreID?
     func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
 }
 
@@ -153,7 +153,8 @@ package final class ReplicaHealer {
 
     /// Requires a registered data directory. Otherwise the queue's leader would remove the old replica but add none.
     private func canHoldReplicas(_ node: NodeID) -> Bool {
-        node == shard.node || shard.states[node] == .serving && shard.peers[node]?.store == shard.clusterStore(of: node)
+        node == shard.node
+            || shard.states[node] == .serving && shard.peers[node]?.store == shard.registeredDirectory(of: node)
     }
 
     private func move(_ queue: QueueRecord, to members: [NodeID]) {

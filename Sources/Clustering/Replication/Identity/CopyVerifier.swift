@@ -6,7 +6,7 @@ protocol CopyVerifierHost: ShardContext {
     var lossRecovery: LossRecovery { get }
 
     func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool
-    func clusterStore(of node: NodeID) -> StoreID?
+    func registeredDirectory(of node: NodeID) -> StoreID?
 }
 
 /// Keeps a node whose data directory may be an old backup out of replication, until all peers have confirmed that the
@@ -78,7 +78,9 @@ package final class CopyVerifier {
     package var missing: [NodeID] {
         guard isPending, let metadata = shard.replicas[.topology] else { return [] }
         // A configured or connected node that the copy has never heard of may have been admitted since.
-        let unknown = shard.peerNodes.filter { shard.clusterStore(of: $0) == nil && !shard.topology.isForgotten($0) }
+        let unknown = shard.peerNodes.filter {
+            shard.registeredDirectory(of: $0) == nil && !shard.topology.isForgotten($0)
+        }
         let lost = metadata.descriptor.members.filter { shard.lossRecovery.isLost($0.store) }.map(\.node)
         let needed = (roster?.nodes ?? metadata.peers) + (hasIntactVoters ? [] : unknown)
         return Set(needed).subtracting(confirmed.subtracting(awaitedReporters)).subtracting(lost).sorted()
@@ -93,13 +95,13 @@ package final class CopyVerifier {
     /// Records that a peer has found no sign of a rollback in this node's data directory.
     /// - Parameter isReplicating: whether entries were appended with the peer since its start.
     func confirm(
-        by peer: NodeID, naming named: StartHistoryMessage.Roster? = nil, isForgetful: Bool = false,
-        isAtWork: Bool = true
+        by peer: NodeID, naming named: StartHistoryMessage.Roster? = nil, mayLackWrites: Bool = false,
+        isReplicating: Bool = true
     ) {
         confirmed.insert(peer)
-        review(isListening: { _ in !isAtWork }, now: shard.now)
+        review(isListening: { _ in !isReplicating }, now: shard.now)
         guard isPending else { return }
-        if isForgetful { copiedOrNewNodes.insert(peer) }
+        if mayLackWrites { copiedOrNewNodes.insert(peer) }
         let canReport = shard.peers.hasAdmitted(peer) && shard.linkedPeer(peer, knows: .returningStores)
         if shard.configuration.verifiesEveryStart, canReport, reports[peer] == nil {
             awaitedReporters.insert(peer)
@@ -114,7 +116,7 @@ package final class CopyVerifier {
     /// Accepts the confirmation of a peer that is itself rolled back, because replacing that peer needs this node's
     /// vote. If this directory is a file-level copy, an operator must decide instead.
     func confirm(byRolledBack peer: NodeID) {
-        if !isCopy { confirm(by: peer, isForgetful: true, isAtWork: false) }
+        if !isCopy { confirm(by: peer, mayLackWrites: true, isReplicating: false) }
     }
 
     package func note(_ ends: [GroupID: LogEnd], from peer: NodeID) {

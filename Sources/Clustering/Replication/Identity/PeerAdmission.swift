@@ -4,14 +4,14 @@ package import Topology
 
 protocol PeerAdmissionHost: ShardContext {
     var topologyLeader: NodeID? { get }
-    var admissionObstacle: String? { get }
+    var admissionBlockingReason: String? { get }
     var rollbacks: RollbackDetector { get }
-    var stores: StoreRegistry { get }
-    var histories: StartHistoryExchange { get }
+    var stores: DirectoryRegistry { get }
+    var startHistories: StartHistoryExchange { get }
     var planted: BugSwitch<ShardBug> { get }
 
     func isMetadataMember(_ peer: NodeID) -> Bool
-    func clusterStore(of node: NodeID) -> StoreID?
+    func registeredDirectory(of node: NodeID) -> StoreID?
     func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
 }
 
@@ -54,7 +54,8 @@ package final class PeerAdmission {
     ///   - heard: the log positions that heartbeats have reported for the peer's data directory.
     ///   - isRolledBack: whether the heartbeats of this process have reported a decreasing position.
     package func refusal(
-        of peer: PeerIdentity, found: StoreMark?, level: FeatureLevel, heard: [ProcessFrame], isRolledBack: Bool
+        of peer: PeerIdentity, found: StartupLogPosition?, level: FeatureLevel, heard: [ProcessFrame],
+        isRolledBack: Bool
     ) -> PeerRefusal? {
         let node = peer.node.rawValue
         if let reason = retirement(of: peer.store, peer.node) { return PeerRefusal(.retired, reason) }
@@ -64,7 +65,7 @@ package final class PeerAdmission {
                 "node \(node) runs an older release than the rest of the cluster: start it with the newer release")
         }
         guard !shard.planted(.trustsRollbacks) else { return nil }
-        shard.histories.heard(heard, of: peer)
+        shard.startHistories.heard(heard, of: peer)
         if found == nil && level >= ClusterFeature.returningStores.level { shard.rollbacks.accepted(peer) }
         if isRolledBack { shard.rollbacks.noteRollback(peer) }
         let older = "the data directory of node \(node) was rolled back to an older copy"
@@ -109,7 +110,7 @@ package final class PeerAdmission {
     /// The connected peers that the metadata does not list. Such a peer could connect because it is in the
     /// configuration file, or because it learned of the cluster from a node with stale metadata.
     package var unlistedPeers: [NodeID] {
-        shard.peerNodes.filter { shard.isLinked($0) && shard.clusterStore(of: $0) == nil }
+        shard.peerNodes.filter { shard.isLinked($0) && shard.registeredDirectory(of: $0) == nil }
     }
 
     /// Returns the peers that were not removed since the last call. Connections to all others must be closed, even to
@@ -125,7 +126,7 @@ package final class PeerAdmission {
     package func join(_ peer: PeerIdentity, host: String, address: String, now: Instant) -> Join? {
         guard shard.topologyLeader != nil, nextJoins[peer.node] ?? .zero <= now else { return nil }
         nextJoins[peer.node] = now + Self.joinInterval
-        if let reason = shard.admissionObstacle { return .postponed(reason: reason) }
+        if let reason = shard.admissionBlockingReason { return .postponed(reason: reason) }
         let record = NodeRecord(
             id: peer.node, name: "node-\(peer.node.rawValue)@\(host)", store: peer.store, peerAddress: address,
             clientAddress: "", managementAddress: "")

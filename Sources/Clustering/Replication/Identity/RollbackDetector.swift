@@ -13,7 +13,7 @@ protocol RollbackDetectorHost: ShardContext {
 }
 
 /// The result of checking a connecting node's data directory for a rollback.
-package enum StoreVerdict: Hashable, Sendable {
+package enum RollbackVerdict: Hashable, Sendable {
     case welcome
     /// The connecting node's data was rolled back, and every Raft group has a majority without that node. It can move
     /// its files to a subdirectory and replicate the data again from its peers.
@@ -31,7 +31,7 @@ package enum StoreVerdict: Hashable, Sendable {
 /// Detects data directories that were rolled back, by remembering how far each node's log was durable.
 package final class RollbackDetector {
     private unowned let shard: any RollbackDetectorHost
-    private var marks = StoreHighWaterMarks()
+    private var marks = DirectoryHighWaterMarks()
     /// Peers whose data looked rolled back in the handshake. They may connect only to compare lists of past starts.
     private var suspectedProcesses: Set<PeerIdentity> = []
 
@@ -51,7 +51,7 @@ package final class RollbackDetector {
     }
 
     /// The peers' durable log positions, to be saved across a restart. Empty until rollback detection is enabled.
-    package var knownStores: [StoreID: ProcessFrame] { isEnabled ? marks.known : [:] }
+    package var peerLogPositions: [StoreID: ProcessFrame] { isEnabled ? marks.known : [:] }
 
     /// Restores the peers' log positions that an earlier process of this node saved.
     package func restore(_ saved: [StoreID: ProcessFrame]) { marks.restore(saved) }
@@ -71,8 +71,8 @@ package final class RollbackDetector {
     ///   - found: what the node found in its data directory when it started; nil for an older release.
     ///   - level: the feature level of its release.
     package func verdict(
-        on identity: PeerIdentity, found: StoreMark?, knowing level: FeatureLevel = .first
-    ) -> StoreVerdict {
+        on identity: PeerIdentity, found: StartupLogPosition?, knowing level: FeatureLevel = .first
+    ) -> RollbackVerdict {
         guard isEnabled else { return .welcome }
         if let known = marks.highWaterMark(of: identity.store)?.incarnation, known > identity.incarnation {
             return .staleIncarnation(by: known)
@@ -89,7 +89,7 @@ package final class RollbackDetector {
     package func suspects(_ process: PeerIdentity) -> Bool { suspectedProcesses.contains(process) }
 
     /// Whether this node would detect a rollback if a peer's process started with its log ending at `mark`.
-    package func wouldNotice(_ identity: PeerIdentity, finding mark: StoreMark) -> Bool {
+    package func wouldDetectRollback(_ identity: PeerIdentity, finding mark: StartupLogPosition) -> Bool {
         shard.topology.isEnabled(.returningStores) && marks.hasRolledBack(identity, found: mark)
     }
 

@@ -2,19 +2,19 @@ package import PeerLink
 package import Primitives
 
 /// One start of a node on a data directory.
-package struct StoreStart: Hashable, Sendable {
+package struct NodeStart: Hashable, Sendable {
     package var incarnation: Incarnation
     /// A random ID for this start of the node. The start counter is not unique, because a restore rolls it back.
     package var nonce: UInt32
     /// The state of the disk at startup: the number of the previous run, and the position where the log ended.
-    package var found: StoreMark
+    package var found: StartupLogPosition
     /// The highest log position that the node is known to have synced during this run.
     package var frame: UInt64
     /// Whether any node has appended Raft entries while working with this run of the node. Until then the start is
     /// *pending*: if the node turns out to have started from an old backup, no other node is affected.
     package var isFollowed = false
 
-    package init(incarnation: Incarnation, nonce: UInt32, found: StoreMark) {
+    package init(incarnation: Incarnation, nonce: UInt32, found: StartupLogPosition) {
         self.incarnation = incarnation
         self.nonce = nonce
         self.found = found
@@ -22,7 +22,7 @@ package struct StoreStart: Hashable, Sendable {
     }
 
     /// Whether the node's log, at this start, still held everything that the `earlier` run is known to have written.
-    fileprivate func continues(_ earlier: StoreStart) -> Bool {
+    fileprivate func continues(_ earlier: NodeStart) -> Bool {
         found.incarnation >= earlier.incarnation && found.frame >= earlier.frame
     }
 }
@@ -37,18 +37,18 @@ package struct StoreStart: Hashable, Sendable {
 package struct StartHistories: Hashable, Sendable {
     package static let startLimit = 32
     /// The maximum number of data directories: enough for 31 nodes, and for twice as many replaced directories.
-    package static let storeLimit = 96
+    package static let directoryLimit = 96
     /// The limit in releases without `ClusterFeature.largeClusters`. They reject lists that exceed it by more than one.
-    package static let smallStoreLimit = 24
+    package static let smallDirectoryLimit = 24
 
     /// The recent node starts on each data directory, ordered by start counter. No list is empty.
-    private var starts: [StoreID: [StoreStart]] = [:]
+    private var starts: [StoreID: [NodeStart]] = [:]
 
     package init() {}
 
-    package subscript(store: StoreID) -> [StoreStart] { starts[store] ?? [] }
+    package subscript(store: StoreID) -> [NodeStart] { starts[store] ?? [] }
 
-    package var storeCount: Int { starts.count }
+    package var directoryCount: Int { starts.count }
 
     package var hasPending: Bool { starts.values.contains { $0.contains { !$0.isFollowed } } }
 
@@ -98,13 +98,13 @@ package struct StartHistories: Hashable, Sendable {
     /// Replaces the histories of the directories that `other` lists.
     mutating func overwrite(with other: StartHistories) { starts.merge(other.starts) { $1 } }
 
-    func selecting(_ isKept: (StoreID, [StoreStart]) -> Bool) -> StartHistories {
+    func selecting(_ isKept: (StoreID, [NodeStart]) -> Bool) -> StartHistories {
         var result = StartHistories()
         result.starts = starts.filter { isKept($0.key, $0.value) }
         return result
     }
 
-    private func filter(_ isKept: (StoreID, StoreStart) -> Bool) -> StartHistories {
+    private func filter(_ isKept: (StoreID, NodeStart) -> Bool) -> StartHistories {
         var result = StartHistories()
         for (store, known) in starts {
             let kept = known.filter { isKept(store, $0) }
@@ -113,7 +113,7 @@ package struct StartHistories: Hashable, Sendable {
         return result
     }
 
-    package mutating func add(_ start: StoreStart, on store: StoreID) {
+    package mutating func add(_ start: NodeStart, on store: StoreID) {
         let earlier = self[store].filter { $0.incarnation < start.incarnation }
         starts[store] = Array((earlier + [start]).suffix(StartHistories.startLimit))
     }
@@ -151,8 +151,8 @@ package struct StartHistories: Hashable, Sendable {
         return result
     }
 
-    private static func chain(of starts: [StoreStart]) -> [StoreStart]? {
-        var chain: [StoreStart] = []
+    private static func chain(of starts: [NodeStart]) -> [NodeStart]? {
+        var chain: [NodeStart] = []
         for start in starts.sorted(by: { $0.incarnation < $1.incarnation }) {
             guard let last = chain.last, last.incarnation == start.incarnation else {
                 chain.append(start)
@@ -184,7 +184,7 @@ package struct StartHistories: Hashable, Sendable {
     package init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let count = try reader.readVarint()
         // Allow one data directory more than the limit, because a node adds its own to a list that may be full.
-        guard count <= StartHistories.storeLimit + 1 else { throw .invalid("directory count") }
+        guard count <= StartHistories.directoryLimit + 1 else { throw .invalid("directory count") }
         for _ in 0..<count {
             let store = try reader.readStore()
             let length = try reader.readVarint()
@@ -201,10 +201,10 @@ package struct StartHistories: Hashable, Sendable {
         }
     }
 
-    private static func start(from reader: inout ByteReader) throws(DecodingFailure) -> StoreStart {
-        var start = StoreStart(
+    private static func start(from reader: inout ByteReader) throws(DecodingFailure) -> NodeStart {
+        var start = NodeStart(
             incarnation: Incarnation(try reader.read()), nonce: try reader.read(),
-            found: StoreMark(incarnation: Incarnation(try reader.read()), frame: try reader.readVarint()))
+            found: StartupLogPosition(incarnation: Incarnation(try reader.read()), frame: try reader.readVarint()))
         start.frame = try reader.readVarint()
         // Releases up to 0.3.0 set flag 2 for an accepted older copy. It is ignored.
         start.isFollowed = try reader.read(UInt8.self) & 1 != 0

@@ -8,16 +8,16 @@ protocol StartHistoryExchangeHost: ShardContext {
     var identity: PeerIdentity { get }
     var incarnation: Incarnation { get }
     var store: StoreID { get }
-    var founders: [GroupDescriptor.Member] { get }
+    var initialMembers: [GroupDescriptor.Member] { get }
     var random: SeededRandom { get set }
     var planted: BugSwitch<ShardBug> { get }
     var rollbacks: RollbackDetector { get }
     var copyVerifier: CopyVerifier { get }
-    var epochs: EpochFounder { get }
+    var epochs: EpochStarter { get }
     var mainState: MainShardState { get }
     var balancer: LeadershipBalancer { get }
 
-    func clusterStore(of node: NodeID) -> StoreID?
+    func registeredDirectory(of node: NodeID) -> StoreID?
     func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool
     func peerLinkDown(_ node: NodeID, now: Instant)
     func distrust(_ node: NodeID)
@@ -43,7 +43,7 @@ package final class StartHistoryExchange {
     /// In a large cluster, the start histories as last sent to or received from each peer over its current link.
     private var shared: [NodeID: StartHistories] = [:]
     /// Where the log ended at startup, which peers check for a rollback; nil if an operator has recovered it.
-    package private(set) var found: StoreMark?
+    package private(set) var found: StartupLogPosition?
     private var hadQueues = false
     /// Whether a stored or received list was too long for an older release, which proves that no node runs one.
     private var hasSeenLongList = false
@@ -70,17 +70,17 @@ package final class StartHistoryExchange {
     /// `ReplicaMetadata`, so call this before that record can be overwritten.
     func restore(_ recovered: RecoveredStore) {
         let stored = recovered.groups.first { $0.group == .topology }.map { ReplicaMetadata(storedIn: $0) }
-        if let recorded = stored?.histories {
+        if let recorded = stored?.startHistories {
             known = recorded
             noteLength(of: recorded)
             isRecorded = true
         }
         shard.epochs.enter(stored?.epoch ?? .first, awaitingNext: stored?.awaitsEpoch ?? false)
         hadQueues = recovered.groups.contains { $0.group != .topology }
-        let end = StoreMark(incarnation: recovered.previousIncarnation, frame: recovered.lastFrame)
+        let end = StartupLogPosition(incarnation: recovered.previousIncarnation, frame: recovered.lastFrame)
         found = awaitsEpoch ? nil : end
         let nonce = UInt32(truncatingIfNeeded: shard.random.next())
-        known.add(StoreStart(incarnation: shard.incarnation, nonce: nonce, found: end), on: shard.store)
+        known.add(NodeStart(incarnation: shard.incarnation, nonce: nonce, found: end), on: shard.store)
     }
 
     /// Moves this node into a later epoch, which cancels the earlier starts of the recovered directories.
@@ -88,13 +88,14 @@ package final class StartHistoryExchange {
         shard.epochs.enter(epoch)
         known = known.dropping(before: epoch.recoveredStarts)
         (offered, shared, isRecorded) = ([:], [:], true)
-        for founder in epoch.founders where founder.recovery?.range == epoch.range {
+        for initialMember in epoch.initialMembers where initialMember.recovery?.range == epoch.range {
             shard.rollbacks.accepted(
-                PeerIdentity(node: founder.node, store: founder.store, incarnation: founder.incarnation))
+                PeerIdentity(
+                    node: initialMember.node, store: initialMember.store, incarnation: initialMember.incarnation))
         }
-        shard.output.events.append(.epochEntered(epoch.range.number, founders: epoch.founders.map(\.node)))
+        shard.output.events.append(.epochEntered(epoch.range.number, initialMembers: epoch.initialMembers.map(\.node)))
         for peer in shard.peerNodes where shard.peers.hasAdmitted(peer) {
-            guard let store = shard.peers[peer]?.store, epoch.founder(on: store) == nil else { continue }
+            guard let store = shard.peers[peer]?.store, epoch.initialMember(on: store) == nil else { continue }
             shard.distrust(peer)
             shard.output.events.append(.leftOutOfEpoch(node: peer, store: store))
         }
@@ -115,7 +116,7 @@ package final class StartHistoryExchange {
             return nil
         }
         let nodes = awaitsEpoch ? shard.epochs.ownMembers(of: metadata) : metadata.descriptor.members.map(\.node)
-        let isOriginal = nodes == shard.founders.map(\.node) && !shard.topology.hasForgottenNodes
+        let isOriginal = nodes == shard.initialMembers.map(\.node) && !shard.topology.hasForgottenNodes
         guard nodes.count > 3 || !isOriginal || awaitsEpoch else { return nil }
         return StartHistoryMessage.Roster(end: LogEnd(of: metadata), nodes: nodes)
     }
@@ -127,7 +128,7 @@ package final class StartHistoryExchange {
                 return "the list has this start"
             }
             if own.isFollowed && awaitsEpoch { return "a recovered node appends nothing before its epoch" }
-            let isOffered = offered.keys.allSatisfy { shard.peers[$0]?.historyCheck == .compatible }
+            let isOffered = offered.keys.allSatisfy { shard.peers[$0]?.startHistoryCheck == .compatible }
             return isOffered ? nil : "only compatible peers have offered their starts"
         }
     #endif
@@ -171,19 +172,19 @@ package final class StartHistoryExchange {
         isRecorded || shard.topology.isEnabled(.storeHistories) ? known : nil
     }
 
-    private func noteLength(of histories: StartHistories) {
-        if histories.storeCount > StartHistories.smallStoreLimit + 1 { hasSeenLongList = true }
+    private func noteLength(of startHistories: StartHistories) {
+        if startHistories.directoryCount > StartHistories.smallDirectoryLimit + 1 { hasSeenLongList = true }
     }
 
     /// Bounds a list to what every release in the cluster can read.
-    private func bounded(_ histories: StartHistories) -> StartHistories {
-        let isLarge = hasSeenLongList || shard.peers.areMany || shard.topology.isEnabled(.largeClusters)
-        return histories.limited(
-            to: isLarge ? StartHistories.storeLimit : StartHistories.smallStoreLimit, keeping: storesInUse)
+    private func bounded(_ startHistories: StartHistories) -> StartHistories {
+        let isLarge = hasSeenLongList || shard.peers.isLargeCluster || shard.topology.isEnabled(.largeClusters)
+        return startHistories.limited(
+            to: isLarge ? StartHistories.directoryLimit : StartHistories.smallDirectoryLimit, keeping: directoriesInUse)
     }
 
-    private var storesInUse: Set<StoreID> {
-        let recorded = shard.peerNodes.compactMap { shard.clusterStore(of: $0) }
+    private var directoriesInUse: Set<StoreID> {
+        let recorded = shard.peerNodes.compactMap { shard.registeredDirectory(of: $0) }
         let connected = shard.peerNodes.compactMap { shard.peers[$0]?.store }
         return Set(recorded + connected + [shard.store])
     }
@@ -253,13 +254,13 @@ package final class StartHistoryExchange {
         guard shard.linkedPeer(peer, knows: .storeHistories), !isSkipped else {
             return shard.copyVerifier.confirm(by: peer)
         }
-        shard.peers[peer]?.historyCheck = .awaited
+        shard.peers[peer]?.startHistoryCheck = .awaited
         shared[peer] = nil
         send(to: peer)
     }
 
     func peerLinkDown(_ peer: NodeID) {
-        shard.peers[peer]?.historyCheck = .unchecked
+        shard.peers[peer]?.startHistoryCheck = .unchecked
         shared[peer] = nil
         offered[peer] = nil
         shard.epochs.peerLinkDown(peer)
@@ -271,7 +272,7 @@ package final class StartHistoryExchange {
     /// rolled back and forgets the vote, the candidate can detect that.
     func send(beforeVoteTo peer: NodeID) {
         guard shard.isMain else { return needs.voters.contains(peer) ? () : needs.voters.append(peer) }
-        guard shard.peers[peer]?.historyCheck == .compatible, shard.peers[peer]?.reportedFrame != ownFrame else {
+        guard shard.peers[peer]?.startHistoryCheck == .compatible, shard.peers[peer]?.reportedFrame != ownFrame else {
             return
         }
         send(to: peer)
@@ -281,17 +282,17 @@ package final class StartHistoryExchange {
 
     private func sendToAll() {
         nextMessage = .distantFuture
-        for peer in shard.peerNodes where shard.peers[peer]?.historyCheck != .unchecked { send(to: peer) }
+        for peer in shard.peerNodes where shard.peers[peer]?.startHistoryCheck != .unchecked { send(to: peer) }
     }
 
     /// Returns the start histories to send to a peer. Lists are compared per directory, so a peer that has merged one
     /// list needs only the directories that have changed since. This node's own is always sent, for its pending start.
     private func takeUpdate(for peer: NodeID) -> StartHistories {
         guard shard.peers[peer]?.featureLevel ?? .first >= ClusterFeature.largeClusters.level else {
-            return known.limited(to: StartHistories.smallStoreLimit + 1, keeping: storesInUse)
+            return known.limited(to: StartHistories.smallDirectoryLimit + 1, keeping: directoriesInUse)
         }
-        guard shard.peers.areMany, shard.peers[peer]?.historyCheck == .compatible, let base = shared[peer],
-            base.storeCount <= 2 * StartHistories.storeLimit, let receiver = shard.peers.process(on: peer)
+        guard shard.peers.isLargeCluster, shard.peers[peer]?.startHistoryCheck == .compatible, let base = shared[peer],
+            base.directoryCount <= 2 * StartHistories.directoryLimit, let receiver = shard.peers.process(on: peer)
         else {
             shared[peer] = nil
             return known
@@ -305,8 +306,8 @@ package final class StartHistoryExchange {
         return update
     }
 
-    private func ownMessage(with histories: StartHistories) -> StartHistoryMessage {
-        var message = StartHistoryMessage(histories)
+    private func ownMessage(with startHistories: StartHistories) -> StartHistoryMessage {
+        var message = StartHistoryMessage(startHistories)
         message.isUnverified = shard.trust.mayBeOutdated
         (message.epoch, message.awaitsEpoch, message.isEmpty) = (shard.epoch, awaitsEpoch, isEmpty)
         return message
@@ -316,7 +317,7 @@ package final class StartHistoryExchange {
         var message = ownMessage(with: takeUpdate(for: peer))
         message.roster = roster(for: peer)
         message.suspectsReceiver = shard.peers.process(on: peer).map(shard.rollbacks.suspects) ?? false
-        if shard.peers[peer]?.historyCheck == .diverged {
+        if shard.peers[peer]?.startHistoryCheck == .diverged {
             message.replacesReceiver = shard.rollbacks.canReplace(peer)
             nextMessage = min(nextMessage, shard.now + Self.messageInterval)
         }
@@ -327,28 +328,30 @@ package final class StartHistoryExchange {
     }
 
     func runTimers() {
-        if let next = shard.epochs.foundIfDue(with: known) { enter(next) }
+        if let next = shard.epochs.startEpochIfDue(with: known) { enter(next) }
         if nextMessage <= shard.now { sendToAll() }
     }
 
     /// Compares a peer's list of past node starts with this node's, and refuses the peer if the lists conflict.
-    func receive(histories content: Bytes, from peer: NodeID) throws(DecodingFailure) {
+    func receive(startHistories content: Bytes, from peer: NodeID) throws(DecodingFailure) {
         let message = try StartHistoryMessage(decoding: content)
-        guard let process = shard.peers.process(on: peer), shard.peers[peer]?.historyCheck != .unchecked else { return }
+        guard let process = shard.peers.process(on: peer), shard.peers[peer]?.startHistoryCheck != .unchecked else {
+            return
+        }
         if message.epoch.admits(shard.store, in: ownMessage(with: known)) { enter(message.epoch) }
         let epoch = shard.epoch
         let isInEpoch = message.epoch == epoch || epoch.admits(process.store, in: message)
         // A node that missed the last forced recovery has seen no later write, so it cannot contradict this node.
         if !isInEpoch && message.epoch.range.number < epoch.range.number {
-            shard.copyVerifier.confirm(by: peer, isForgetful: true, isAtWork: false)
+            shard.copyVerifier.confirm(by: peer, mayLackWrites: true, isReplicating: false)
         }
-        let theirs = message.histories.dropping(before: epoch.recoveredStarts)
-        guard shard.peers[peer]?.historyCheck != .diverged, isInEpoch,
+        let theirs = message.startHistories.dropping(before: epoch.recoveredStarts)
+        guard shard.peers[peer]?.startHistoryCheck != .diverged, isInEpoch,
             known.followed.merged(with: theirs.followed) != nil
         else { return diverge(from: peer, isReplaced: message.replacesReceiver) }
         // A recovered directory is expected to lack writes. It is checked and merged once the next epoch exists.
         guard !awaitsEpoch, !message.awaitsEpoch || message.epoch != epoch else {
-            shard.peers[peer]?.historyCheck = .compatible
+            shard.peers[peer]?.startHistoryCheck = .compatible
             return shard.epochs.note(message, from: peer)
         }
         let merged = message.suspectsReceiver ? nil : known.merged(with: theirs.followed)
@@ -358,14 +361,17 @@ package final class StartHistoryExchange {
             return refuseRollback(of: peer)
         }
         guard let merged else { return }
-        shard.peers[peer]?.historyCheck = .compatible
+        shard.peers[peer]?.startHistoryCheck = .compatible
         offered[peer] = theirs.hasPending && !message.isUnverified ? theirs.unsettled : nil
-        if shard.peers.areMany { shared[peer, default: StartHistories()].overwrite(with: message.histories) }
-        noteLength(of: message.histories)
+        if shard.peers.isLargeCluster {
+            shared[peer, default: StartHistories()].overwrite(with: message.startHistories)
+        }
+        noteLength(of: message.startHistories)
         adopt(bounded(merged))
-        let isForgetful = message.isUnverified || shard.clusterStore(of: peer) != process.store
-        let isAtWork = theirs[process.store].last?.isFollowed ?? false
-        shard.copyVerifier.confirm(by: peer, naming: message.roster, isForgetful: isForgetful, isAtWork: isAtWork)
+        let mayLackWrites = message.isUnverified || shard.registeredDirectory(of: peer) != process.store
+        let isReplicating = theirs[process.store].last?.isFollowed ?? false
+        shard.copyVerifier.confirm(
+            by: peer, naming: message.roster, mayLackWrites: mayLackWrites, isReplicating: isReplicating)
     }
 
     private func adopt(_ merged: StartHistories) {
@@ -403,9 +409,9 @@ package final class StartHistoryExchange {
     /// Handles a peer whose logs diverged from this node's after a backup was restored. Replication between them stops.
     /// They exchange only their lists of past starts, until the side with a majority tells the other to start empty.
     private func diverge(from peer: NodeID, isReplaced: Bool) {
-        if shard.peers[peer]?.historyCheck != .diverged {
+        if shard.peers[peer]?.startHistoryCheck != .diverged {
             shard.peerLinkDown(peer, now: shard.now)
-            shard.peers[peer]?.historyCheck = .diverged
+            shard.peers[peer]?.startHistoryCheck = .diverged
             shard.output.events.append(.historiesDiverged(from: peer))
             send(to: peer)
         }

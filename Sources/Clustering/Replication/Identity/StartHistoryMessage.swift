@@ -12,7 +12,7 @@ package struct StartHistoryMessage: Hashable, Sendable {
         var nodes: [NodeID]
     }
 
-    package var histories: StartHistories
+    package var startHistories: StartHistories
     /// Whether the sender's data may be outdated, so that it must not replicate yet.
     package var isUnverified = false
     /// Whether the sender suspects, from the connection handshake, that the receiver's data was rolled back.
@@ -26,14 +26,14 @@ package struct StartHistoryMessage: Hashable, Sendable {
     /// Whether the sender has never stored an entry, so that it may enter any epoch.
     var isEmpty = false
 
-    package init(_ histories: StartHistories) { self.histories = histories }
+    package init(_ startHistories: StartHistories) { self.startHistories = startHistories }
 
     package func encode(into writer: inout ByteWriter) {
         let flags = [
             isUnverified, suspectsReceiver, replacesReceiver, roster != nil, awaitsEpoch, isEmpty, !epoch.isFirst,
         ]
         writer.write(flags.reversed().reduce(UInt8(0)) { $0 << 1 | ($1 ? 1 : 0) })
-        histories.encode(into: &writer)
+        startHistories.encode(into: &writer)
         if let roster {
             writer.write(roster.end.term.rawValue)
             writer.write(roster.end.index.rawValue)

@@ -11,7 +11,9 @@ package struct TrustKeeper {
         guard shard.trust != old else { return }
         follow(from: old)
         if evidence == .copyVerified { shard.output.events.append(.copyVerified) }
-        if evidence == .copyVerified || shard.trust.mayReplicate && old.state == .listening { shard.histories.rejoin() }
+        if evidence == .copyVerified || shard.trust.mayReplicate && old.state == .listening {
+            shard.startHistories.rejoin()
+        }
     }
 
     func follow(from old: DirectoryTrust) { if old.mayVote { shard.allReplicas.forEach(restrict) } }
@@ -38,10 +40,10 @@ package struct TrustKeeper {
     }
 
     /// Why the data directory keeps this node from serving; nil if it does not.
-    package var obstacle: ServiceObstacle? {
+    package var blockingReason: ServiceBlockingReason? {
         guard shard.trust.mayVote else { return .olderCopy }
         guard !shard.trust.awaitsVerification else { return .unverifiedCopy(shard.copyVerifier.missing) }
-        let diverged = shard.peerNodes.filter { shard.peers[$0]?.historyCheck == .diverged }
+        let diverged = shard.peerNodes.filter { shard.peers[$0]?.startHistoryCheck == .diverged }
         return diverged.isEmpty || shard.rollbacks.hasMetadataMajority(without: diverged[0]) ? nil : .diverged(diverged)
     }
 }

@@ -65,8 +65,8 @@ package final class IdleReplicas {
 
     /// Whether an idle replica has missed a peer's failure or reconnection, so that its view of its group is stale.
     func isOutdated(_ replica: Replica, ignoring peer: NodeID? = nil) -> Bool {
-        replica.listed.isIdle
-            && log.contains { $0.number > replica.listed.lastEvent && $0.event.outdates(ignoring: peer) }
+        replica.workFlags.isIdle
+            && log.contains { $0.number > replica.workFlags.lastEvent && $0.event.outdates(ignoring: peer) }
     }
 
     /// Whether a group has no reachable leader, and its election may be waiting for a shard's background pass.
@@ -84,7 +84,7 @@ package final class IdleReplicas {
 
     /// Brings a replica up to date if it is idle. This runs Raft steps, so it must not be called during one.
     func wake(_ replica: Replica) {
-        guard replica.listed.isIdle else { return }
+        guard replica.workFlags.isIdle else { return }
         replay(replica)
         // Add the replica to the periodic sweep, which makes it idle again later.
         shard.stayActive(replica)
@@ -92,22 +92,22 @@ package final class IdleReplicas {
 
     private func replay(_ replica: Replica) {
         invariant(!used.contains(replica.group), "missed events are replayed only to an idle replica")
-        replica.listed.isIdle = false
+        replica.workFlags.isIdle = false
         used.insert(replica.group)
         guard !shard.planted(.skipsMissedEvents) else { return }
-        for logged in log where logged.number > replica.listed.lastEvent {
+        for logged in log where logged.number > replica.workFlags.lastEvent {
             logged.event.deliver(to: replica, in: shard)
         }
     }
 
     /// Makes a replica idle, unless it is in use.
     func rest(_ replica: Replica) {
-        guard !replica.listed.isIdle, isEnabled, canBecomeIdle(replica) else { return }
+        guard !replica.workFlags.isIdle, isEnabled, canBecomeIdle(replica) else { return }
         markIdle(replica, after: lastNumber)
     }
 
     /// Makes a newly restored replica idle. Returns false if the replica must look for its leader now instead.
-    func restRestored(_ replica: Replica, among count: Int) -> Bool {
+    func makeRestoredIdle(_ replica: Replica, among count: Int) -> Bool {
         guard count > shard.configuration.sweepLimit, canBecomeIdle(replica) else { return false }
         markIdle(replica, after: 0)
         if log.isEmpty { record(.started) }
@@ -116,13 +116,13 @@ package final class IdleReplicas {
 
     private func markIdle(_ replica: Replica, after event: UInt64) {
         invariant(used.contains(replica.group), "marking an idle replica again would skip its missed events")
-        replica.listed.isIdle = true
-        replica.listed.lastEvent = event
+        replica.workFlags.isIdle = true
+        replica.workFlags.lastEvent = event
         used.remove(replica.group)
     }
 
     private func canBecomeIdle(_ replica: Replica) -> Bool {
-        guard !replica.listed.isActive, !replica.listed.isQueued, replica.group != .topology,
+        guard !replica.workFlags.isActive, !replica.workFlags.isQueued, replica.group != .topology,
             let machine = replica.machine, !machine.hasClients, !machine.isUrgent, machine.nextTimeout == nil,
             !replica.hasPending, replica.applied == replica.raft.commit, replica.reads.isEmpty,
             !replica.reception.isActive, replica.damaged.isEmpty, !replica.election.isExpedited
@@ -156,9 +156,9 @@ package final class IdleReplicas {
         }
         let group = shard.groups[index]
         position.group = GroupID(group.rawValue + 1)
-        guard let replica = shard.replicas[group], replica.listed.isIdle else { return }
+        guard let replica = shard.replicas[group], replica.workFlags.isIdle else { return }
         replay(replica)
         rest(replica)
-        if !replica.listed.isIdle { shard.stayActive(replica) }
+        if !replica.workFlags.isIdle { shard.stayActive(replica) }
     }
 }

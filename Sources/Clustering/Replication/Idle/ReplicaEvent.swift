@@ -5,7 +5,7 @@ import Raft
 enum ReplicaEvent: Equatable {
     /// This process has restored its replicas.
     case started
-    case linkUp(NodeID, isNewProcess: Bool, isSameStore: Bool)
+    case linkUp(NodeID, isNewProcess: Bool, isSameDirectory: Bool)
     case linkDown(NodeID)
     case nodeUp(NodeID, isNewProcess: Bool)
     case suspected(NodeID)
@@ -39,14 +39,14 @@ enum ReplicaEvent: Equatable {
     func deliver(to replica: Replica, in shard: Shard) {
         switch self {
         case .started: Self.seekLeader(replica, shard)
-        case .linkUp(let peer, let isNewProcess, let isSameStore):
+        case .linkUp(let peer, let isNewProcess, let isSameDirectory):
             if replica.isLeader { replica.machine?.peerChanged(peer, .returned) }
             if isNewProcess && replica.isLeader {
-                replica.raft.peerRestarted(peer, isSameStore: isSameStore)
+                replica.raft.peerRestarted(peer, isSameDirectory: isSameDirectory)
                 replica.followers.membership.memberRestarted(peer)
             }
             shard.membership.review(replica)
-            guard shard.follows(peer, replica) || replica.knownLeader == peer else { return }
+            guard shard.replicatesTo(peer, replica) || replica.knownLeader == peer else { return }
             shard.retransmit(replica, to: peer)
             if replica.isLeader { shard.activate(replica) } else { Self.seekLeader(replica, shard) }
         case .linkDown(let peer): Self.resetLink(to: peer, replica, shard)

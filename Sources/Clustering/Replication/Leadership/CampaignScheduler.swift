@@ -219,7 +219,7 @@ package final class CampaignScheduler {
     /// Lets a new group's preferred leader campaign immediately, so that one fsync covers both the group's creation
     /// record and the node's vote for itself.
     func campaignAtOnce(_ replica: Replica) {
-        guard !shard.balancer.isDraining, shard.hearsMajority(replica), !shard.lossRecovery.isAsRecovered(replica),
+        guard !shard.balancer.isDraining, shard.hearsMajority(replica), !shard.lossRecovery.predatesEpoch(replica),
             shard.trustKeeper.mayLead(replica)
         else {
             return schedule(replica, campaignAfter: .zero)
@@ -285,7 +285,7 @@ package final class CampaignScheduler {
     }
 
     /// Ends a group's election, because its leader is known or the group was removed.
-    func noteLed(_ replica: Replica) {
+    func endElection(_ replica: Replica) {
         active.end(replica.group)
         replica.election.campaignAt = nil
         replica.election.isExpedited = false

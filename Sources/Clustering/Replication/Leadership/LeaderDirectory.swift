@@ -7,7 +7,7 @@ protocol LeaderDirectoryHost: ShardContext {
     var campaigns: CampaignScheduler { get }
     var planted: BugSwitch<ShardBug> { get }
 
-    func follows(_ peer: NodeID, _ replica: Replica) -> Bool
+    func replicatesTo(_ peer: NodeID, _ replica: Replica) -> Bool
     func retransmit(_ replica: Replica, to node: NodeID)
     func leaderSuspected(_ replica: Replica)
     func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool
@@ -121,7 +121,7 @@ package final class LeaderDirectory {
     /// mismatch lasts, the two nodes compare the groups one by one.
     package func receive(digest: UInt64, from node: NodeID, now: Instant) {
         shard.now = now
-        guard let peer = shard.peers[node], !peer.isForeign else { return }
+        guard let peer = shard.peers[node], !peer.isRetiredDirectory else { return }
         // Comparing leaders group by group visits every replica on both nodes, so wait longer when there are many.
         let size = UInt64(1 + (shard.replicas.count + shard.workers.leaders.replicaCount) / 5_000)
         // The digests differ until the background pass over the idle replicas ends, which takes about seven timeouts.
@@ -196,7 +196,7 @@ package final class LeaderDirectory {
             }
         }
         if !denied.isEmpty { send(.leadershipDenial, leaderships: denied, to: node) }
-        for replica in shard.allReplicas where replica.isLeader && shard.follows(node, replica) {
+        for replica in shard.allReplicas where replica.isLeader && shard.replicatesTo(node, replica) {
             // Outdated idle replicas are left to the background pass, so that they do not all wake at once.
             guard !named.contains(replica.group), !shard.idle.isOutdated(replica) else { continue }
             // If an append is already unanswered, leave it to the retransmission timer, so a busy peer is not flooded.

@@ -25,7 +25,7 @@ final class Leadership {
     /// Set if the last entry was larger than the shard's `ProposalWindow`.
     var pause: ProposalWindow.Pause?
     /// The uncommitted entries that count against the shard's `ProposalWindow`, with their sizes.
-    var windowed = Ring<(index: LogIndex, bytes: Int)>()
+    var entriesInWindow = Ring<(index: LogIndex, bytes: Int)>()
     /// The entry whose commit latency is being measured.
     var timed: (index: LogIndex, sample: ProposalWindow.Sample)?
     var commitTime = Interval.zero
@@ -54,9 +54,9 @@ struct FollowerObservations {
 extension Leadership {
     /// Removes entries from the `ProposalWindow`, because they are committed or this replica no longer leads.
     func release(from window: inout ProposalWindow, through index: LogIndex = LogIndex(.max)) {
-        while let first = windowed.first, first.index <= index {
+        while let first = entriesInWindow.first, first.index <= index {
             window.release(bytes: first.bytes)
-            windowed.popFirst()
+            entriesInWindow.popFirst()
         }
     }
 }

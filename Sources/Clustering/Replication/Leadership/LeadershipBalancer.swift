@@ -23,7 +23,7 @@ package final class LeadershipBalancer {
     /// A preferred leader may lag by this many entries and still take over. It receives them during the transfer.
     private static let lagLimit: UInt64 = 64
     /// The maximum bytes of committed entries that a preferred leader may lack. Clients wait while it stores them.
-    private static let lagBytesLimit = 2 * ShardConfiguration.spareBytesLimit
+    private static let lagBytesLimit = 2 * ShardConfiguration.deferredBytesLimit
     private static let reviewInterval = Interval.milliseconds(500)
     /// A node is not ready once a partial partition has cut it off from a queue's leader for this long.
     private static let partitionTimeout = Interval.seconds(5)
@@ -340,7 +340,7 @@ package final class LeadershipBalancer {
     func updateConnectivity(newLink: NodeID? = nil) {
         let nodes = shard.peerNodes.filter(shard.reaches)
         let hasChanged = Set(nodes) != connectivity.own
-        let mayWait = shard.peers.areMany && connectivity.own.isSubset(of: nodes)
+        let mayWait = shard.peers.isLargeCluster && connectivity.own.isSubset(of: nodes)
         for peer in connectivity.update(own: Set(nodes), now: shard.now) { scheduleReturn(of: peer) }
         guard shard.isMain else { return }
         if hasChanged {
@@ -408,7 +408,7 @@ package final class LeadershipBalancer {
         guard shard.campaigns.leaderlessGroups > 0,
             !connectivity.betterPeers(for: Self.partitionTimeout, now: shard.now).isEmpty
         else { return 0 }
-        let sample = shard.allReplicas.prefix(Self.partitionSample).filter(\.listed.isIdle)
+        let sample = shard.allReplicas.prefix(Self.partitionSample).filter(\.workFlags.isIdle)
         return (shard.idle.inUse + sample).count { replica in
             replica.knownLeader == nil && shard.hearsMajority(replica) && !replica.peers.allSatisfy(shard.reaches)
         }

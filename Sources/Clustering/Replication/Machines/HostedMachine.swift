@@ -11,7 +11,7 @@ package protocol HostedMachine: AnyObject {
     /// A copy of the state. Copying is too slow for the message path.
     var state: any GroupState { get }
     /// Whether the state refers to no applied log entry, so that all of them can leave the cache.
-    var refersToNothing: Bool { get }
+    var hasNoLiveEntries: Bool { get }
     var nextTimeout: WallTime? { get }
     /// Whether clients wait for their own node's replica to apply a change, so appends must never be delayed.
     var isUrgent: Bool { get }
@@ -83,7 +83,7 @@ package enum PeerChange: Sendable {
 
 // The defaults suit a state machine that keeps no sessions of its own.
 extension HostedMachine {
-    package var refersToNothing: Bool { state.liveIndices.isEmpty }
+    package var hasNoLiveEntries: Bool { state.liveIndices.isEmpty }
     package var nextTimeout: WallTime? { state.nextTimeout }
     package var isUrgent: Bool { false }
     package var servesOtherNodes: Bool { false }

@@ -47,7 +47,7 @@ package final class ReplicaHandle {
     /// Delivers the missed node events to an idle leader, which may make it step down. Call this before handling a
     /// client's message. An idle follower is woken by `MachineHost.expediteElection`, which skips the start delay.
     package func wake() {
-        if replica.listed.isIdle && replica.isLeader { shard.idle.wake(replica) }
+        if replica.workFlags.isIdle && replica.isLeader { shard.idle.wake(replica) }
     }
 
     /// Queues commands for the next entry. They are dropped if this replica does not lead or loses the leadership.

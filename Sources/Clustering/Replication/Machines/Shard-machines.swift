@@ -21,17 +21,19 @@ extension Shard {
             replica.machine =
                 replica.group == .topology
                 ? HostedMetadata(replica, in: self)
-                : service(for: replica.founding.kind)?.makeMachine(for: ReplicaHandle(replica, in: self))
+                : service(for: replica.initialDescriptor.kind)?.makeMachine(for: ReplicaHandle(replica, in: self))
         }
         replica.machine?.restore(state, at: index)
     }
 
     /// Creates this node's replica of a group that the metadata does not manage, unless it exists. Every member has to
     /// do so with the same initial configuration.
-    package func create(_ group: GroupID, _ founding: GroupDescriptor, now: Instant) throws(UnknownGroupKind) {
+    package func create(_ group: GroupID, _ initialDescriptor: GroupDescriptor, now: Instant) throws(UnknownGroupKind) {
         self.now = now
-        guard service(for: founding.kind) != nil else { throw UnknownGroupKind(group: group, kind: founding.kind) }
-        lifecycle.create(group, founding)
+        guard service(for: initialDescriptor.kind) != nil else {
+            throw UnknownGroupKind(group: group, kind: initialDescriptor.kind)
+        }
+        lifecycle.create(group, initialDescriptor)
     }
 
     /// Proposes commands to a group from outside its machine. They are dropped if this node does not lead the group.
@@ -68,15 +70,15 @@ extension Shard {
             deadline = now + max(rest, Shard.minimumTimeout)
         }
         deadline = min(deadline, machine.checkIn(now: now))
-        guard deadline < replica.listed.timeoutAt else { return }
-        replica.listed.timeoutAt = deadline
+        guard deadline < replica.workFlags.timeoutAt else { return }
+        replica.workFlags.timeoutAt = deadline
         pendingWork.timeouts.insert(replica.group, at: deadline)
     }
 
     func runTimeouts() {
         while let group = pendingWork.timeouts.pop(due: now) {
-            guard let replica = replicas[group], replica.listed.timeoutAt <= now else { continue }
-            replica.listed.timeoutAt = .distantFuture
+            guard let replica = replicas[group], replica.workFlags.timeoutAt <= now else { continue }
+            replica.workFlags.timeoutAt = .distantFuture
             guard replica.isServing else { continue }
             replica.machine?.timerFired()
             if let due = replica.machine?.nextTimeout, due <= clock.time(of: replica, now: now) {

@@ -17,7 +17,7 @@ final class AddressSnapshots {
     init(_ shard: any MembershipReconcilerHost) { self.shard = shard }
 
     func nodeRegistered(_ node: NodeID, at index: LogIndex) {
-        guard let replica = shard.replicas[.topology], replica.founding.member(node) == nil else { return }
+        guard let replica = shard.replicas[.topology], replica.initialDescriptor.member(node) == nil else { return }
         self.index = index
         nextDeadline = min(nextDeadline, shard.now + Self.delay)
     }

@@ -1,7 +1,7 @@
 package import Primitives
 
 /// What a node tells its peers about its data directory, inside the peer link's handshake.
-package struct StoreReport: Hashable, Sendable {
+package struct DirectoryReport: Hashable, Sendable {
     /// The cluster's initial members according to this data directory; empty if it has never been part of a cluster.
     package var members: [GroupDescriptor.Member]
 
@@ -48,7 +48,7 @@ package struct Formation: Sendable {
     private let node: NodeID
     private let store: StoreID
     private let configured: [NodeID]
-    private var reports: [NodeID: (store: StoreID, report: StoreReport)] = [:]
+    private var reports: [NodeID: (store: StoreID, report: DirectoryReport)] = [:]
 
     /// - Parameter configured: all nodes of the configuration, this one included.
     package init(node: NodeID, store: StoreID, configured: [NodeID]) {
@@ -70,7 +70,7 @@ package struct Formation: Sendable {
 
     /// How long after its start the node may act on `Decision.found`. A cluster can have grown beyond the configured
     /// nodes and run without any of them, so its members get time to connect even if all configured nodes are empty.
-    package var foundingDelay: Interval {
+    package var bootstrapDelay: Interval {
         guard configured.count > 1, reports.values.allSatisfy({ $0.report.isEmpty }) else { return .zero }
         return missing.isEmpty ? Formation.redialTimeout : Formation.joinersTimeout
     }
@@ -95,7 +95,7 @@ package struct Formation: Sendable {
     package mutating func forget(_ peer: NodeID) { reports[peer] = nil }
 
     /// Records a peer's report, replacing any earlier one, and returns the resulting decision.
-    package mutating func reported(by peer: NodeID, store: StoreID, report: StoreReport) -> Decision {
+    package mutating func reported(by peer: NodeID, store: StoreID, report: DirectoryReport) -> Decision {
         reports[peer] = (store, report)
         return decision
     }

@@ -58,7 +58,7 @@ package struct MembershipPlanner {
     }
 
     /// Whether no step remains before the removal of the leader, which must therefore hand over.
-    package var isLeaderSurplus: Bool {
+    package var mustRemoveLeader: Bool {
         guard target.member(leader) == nil else { return false }
         let others = current.members.filter { $0.node != leader }
         return others == target.members || current.isFull && others.map(\.node) == target.members.map(\.node)

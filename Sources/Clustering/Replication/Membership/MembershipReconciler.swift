@@ -7,7 +7,7 @@ protocol MembershipReconcilerHost: ShardContext {
     var clusterMembers: [NodeID] { get }
     var snapshotSender: SnapshotSender { get }
     var snapshotTaker: SnapshotTaker { get }
-    var stores: StoreRegistry { get }
+    var stores: DirectoryRegistry { get }
     var lossRecovery: LossRecovery { get }
     var balancer: LeadershipBalancer { get }
     var leaders: LeaderDirectory { get }
@@ -15,10 +15,10 @@ protocol MembershipReconcilerHost: ShardContext {
     var planted: BugSwitch<ShardBug> { get }
 
     func isMember(_ node: NodeID, of replica: Replica) -> Bool
-    func follows(_ peer: NodeID, _ replica: Replica) -> Bool
+    func replicatesTo(_ peer: NodeID, _ replica: Replica) -> Bool
     func reachableVoters(of replica: Replica) -> [NodeID]
     func upVoters(of replica: Replica, among voters: [NodeID]) -> Int
-    func clusterStore(of node: NodeID) -> StoreID?
+    func registeredDirectory(of node: NodeID) -> StoreID?
     func retransmit(_ replica: Replica, to node: NodeID)
     func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
     func proposeConfiguration(_ replica: Replica, to next: GroupDescriptor)
@@ -109,7 +109,8 @@ final class MembershipReconciler {
         placements.compactMap { copy -> GroupDescriptor.Member? in
             // Skip a node whose data directory is lost or replaced until a new one has been registered.
             let node = copy.node
-            guard let store = shard.clusterStore(of: node), !store.isAwaited, !shard.stores.isReplaced(store, of: node)
+            guard let store = shard.registeredDirectory(of: node), !store.isAwaited,
+                !shard.stores.isReplaced(store, of: node)
             else { return nil }
             return GroupDescriptor.Member(node: node, store: store, since: copy.since)
         }
@@ -155,12 +156,12 @@ final class MembershipReconciler {
     /// Starts to change the members of a group that this node leads, if they differ from the target. The group waits if
     /// too many others are being changed.
     func review(_ replica: Replica) {
-        guard replica.isServing, !replica.isVolatile, !replica.isReconciling, !voters.takesOver(replica),
+        guard replica.isServing, !replica.isVolatile, !replica.isReconciling, !voters.scheduleIfResponsible(replica),
             let target = target(for: replica), !isSettled(replica, target)
         else { return }
         guard running < shard.configuration.shardReconciliationLimit else {
-            if !replica.listed.awaitsReconciliation {
-                replica.listed.awaitsReconciliation = true
+            if !replica.workFlags.awaitsReconciliation {
+                replica.workFlags.awaitsReconciliation = true
                 waiting.append(replica.group)
             }
             return
@@ -188,7 +189,7 @@ final class MembershipReconciler {
             let group = waiting.popFirst()
         {
             guard let next = shard.replicas[group] else { continue }
-            next.listed.awaitsReconciliation = false
+            next.workFlags.awaitsReconciliation = false
             review(next)
         }
     }
@@ -196,14 +197,14 @@ final class MembershipReconciler {
     /// Gives up this group's slot to a waiting group if the new members make no progress, for example because their
     /// disk is full. Replication to those members continues.
     private func yieldIfStuck(_ replica: Replica) {
-        guard !waiting.isEmpty, !replica.listed.awaitsReconciliation, !shard.snapshotSender.isSending(replica) else {
+        guard !waiting.isEmpty, !replica.workFlags.awaitsReconciliation, !shard.snapshotSender.isSending(replica) else {
             return
         }
         let late = replica.followers.membership.catchUps.keys.filter { !hasCaughtUp($0, replica) }
         guard !late.isEmpty,
             late.allSatisfy({ replica.followers.membership.catchUps[$0]?.isStuck(now: shard.now) ?? true })
         else { return }
-        replica.listed.awaitsReconciliation = true
+        replica.workFlags.awaitsReconciliation = true
         waiting.append(replica.group)
         end(replica)
     }
@@ -214,7 +215,7 @@ final class MembershipReconciler {
     /// disconnected node ends, and starts again when the node connects.
     func advance(_ replica: Replica) {
         invariant(replica.isReconciling && running > 0, "a membership change advances only while it holds a slot")
-        guard replica.isServing, !voters.takesOver(replica), let target = target(for: replica) else {
+        guard replica.isServing, !voters.scheduleIfResponsible(replica), let target = target(for: replica) else {
             return end(replica)
         }
         guard !isSettled(replica, target) else {
@@ -279,7 +280,7 @@ final class MembershipReconciler {
     }
 
     private func isSurplus(_ replica: Replica, _ target: GroupDescriptor) -> Bool {
-        planner(for: replica, target).isLeaderSurplus
+        planner(for: replica, target).mustRemoveLeader
     }
 
     /// Whether a node's old data directory stays a voter until the new one has the log, in case the old disk returns.
@@ -396,6 +397,6 @@ final class MembershipReconciler {
     }
 
     private func isFollowing(_ peer: NodeID, _ replica: Replica) -> Bool {
-        shard.peers[peer]?.isLinked ?? false && shard.follows(peer, replica)
+        shard.peers[peer]?.isLinked ?? false && shard.replicatesTo(peer, replica)
     }
 }

@@ -12,7 +12,7 @@ protocol ReplicaReadinessHost: ShardContext {
     func isReachable(_ node: NodeID, of replica: Replica) -> Bool
     func hearsMajority(_ replica: Replica) -> Bool
     func reaches(_ other: NodeID) -> Bool
-    func clusterStore(of node: NodeID) -> StoreID?
+    func registeredDirectory(of node: NodeID) -> StoreID?
 }
 
 /// Tracks the local replicas that cannot be relied on yet, and derives from them whether the node is ready for clients
@@ -66,7 +66,7 @@ package final class ReplicaReadiness {
     /// Called when the replicas are restored. Continues a rejoin that the previous process did not finish.
     func replicasRestored() {
         if !nonVoters.isEmpty { beginRejoining() }
-        for replica in shard.allReplicas { noteMissed(replica) }
+        for replica in shard.allReplicas { markLagging(replica) }
     }
 
     /// Ends the rejoin once the node is a voter wherever it should be.
@@ -103,10 +103,10 @@ package final class ReplicaReadiness {
     // MARK: Lagging replicas
 
     /// Whether some replica may lack entries that were committed while the node was down.
-    var hasLate: Bool { !late.isEmpty }
+    var hasLagging: Bool { !late.isEmpty }
 
     /// Marks a replica as lagging, because its group may have committed entries while this node was down.
-    func noteMissed(_ replica: Replica) {
+    func markLagging(_ replica: Replica) {
         if !replica.isVolatile && !replica.isAlone { late.insert(replica.group) }
     }
 
@@ -156,13 +156,13 @@ package final class ReplicaReadiness {
     /// lost data directory is complete again, and that the other replicas have all entries committed while the node was
     /// down. With thousands of replicas, only those with clients are considered; `lateReplicas` also counts idle ones.
     /// Except during a rejoin, the cost does not depend on the number of queues.
-    package var serviceObstacle: ServiceObstacle? {
-        if let reason = shard.trustKeeper.obstacle { return reason }
+    package var serviceBlockingReason: ServiceBlockingReason? {
+        if let reason = shard.trustKeeper.blockingReason { return reason }
         // Until the metadata log is replayed up to this start, the node does not know which replicas it should have.
         guard let metadata = shard.replicas[.topology], !shard.workers.fromAll(\.isMetadataCurrent).contains(false)
         else { return .metadataBehind }
         guard let leader = metadata.knownLeader, shard.reaches(leader) else { return .noMetadataLeader }
-        guard shard.clusterStore(of: shard.node) == shard.store else { return .notTakenIn }
+        guard shard.registeredDirectory(of: shard.node) == shard.store else { return .notTakenIn }
         guard metadata.raft.configuration.voters.count(where: { shard.reaches($0) }) >= metadata.quorum else {
             return .cutOff
         }
@@ -179,8 +179,8 @@ package final class ReplicaReadiness {
     /// Whether this node's data directory counts towards the groups' majorities. Unlike the metadata, this reflects a
     /// wiped or restored directory at once.
     package var isReliable: Bool {
-        shard.isMetadataCurrent && !isRejoining && shard.clusterStore(of: shard.node) == shard.store
-            && shard.trustKeeper.obstacle == nil && votelessReplicas == 0 && rejoinProgress == nil
+        shard.isMetadataCurrent && !isRejoining && shard.registeredDirectory(of: shard.node) == shard.store
+            && shard.trustKeeper.blockingReason == nil && votelessReplicas == 0 && rejoinProgress == nil
     }
 
     /// The number of replicas that should vote but may not, because their logs may lack acknowledged entries.

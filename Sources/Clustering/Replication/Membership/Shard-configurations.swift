@@ -18,7 +18,7 @@ extension Shard {
 
     /// Whether the leader replicates to a node: either a member, or a member's node on a newly registered data
     /// directory. A queue replicates to such a new directory only during a membership change.
-    func follows(_ peer: NodeID, _ replica: Replica) -> Bool {
+    func replicatesTo(_ peer: NodeID, _ replica: Replica) -> Bool {
         if isMember(peer, of: replica) { return true }
         guard topology.isEnabled(.returningStores), let member = replica.descriptor.member(peer),
             let store = peers[peer]?.store, topology.store(of: peer) == store
@@ -113,7 +113,7 @@ extension Shard {
         var metadata = ReplicaMetadata(replica.unverified)
         metadata.losses = replica.losses
         if replica.group == .topology {
-            metadata.histories = histories.recordable
+            metadata.startHistories = startHistories.recordable
             (metadata.epoch, metadata.awaitsEpoch) = (epoch, trust.awaitsEpoch)
         }
         for (index, descriptor) in replica.descriptors.sorted(by: { $0.key < $1.key }) where index > .zero {
@@ -121,7 +121,7 @@ extension Shard {
                 ReplicaMetadata.Configuration(
                     index: index, term: replica.raft.term(at: index) ?? .zero, descriptor: descriptor))
         }
-        metadata.installation = replica.reception.pendingInstallation(founding: replica.founding)
+        metadata.installation = replica.reception.pendingInstallation(initialDescriptor: replica.initialDescriptor)
         output.records.append(.configuration(group: replica.group, metadata.encoded()))
     }
 }

@@ -135,5 +135,5 @@ package struct VoterPlanner {
 extension GroupDescriptor {
     /// Whether `VoterPlanner` made this configuration, so that its learners are permanent. In the metadata group, a
     /// nonzero revision means only that.
-    func hasChosenVoters(in group: GroupID) -> Bool { group == .topology && revision > 0 }
+    func hasPermanentLearners(in group: GroupID) -> Bool { group == .topology && revision > 0 }
 }

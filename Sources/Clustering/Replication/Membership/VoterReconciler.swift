@@ -20,7 +20,7 @@ final class VoterReconciler {
     init(_ shard: any MembershipReconcilerHost) { self.shard = shard }
 
     /// Returns whether this reconciler manages the group's members, and if so schedules a review.
-    func takesOver(_ replica: Replica) -> Bool {
+    func scheduleIfResponsible(_ replica: Replica) -> Bool {
         guard isResponsible(for: replica) else { return false }
         nextDeadline = min(nextDeadline, shard.now)
         return true
@@ -33,7 +33,7 @@ final class VoterReconciler {
         }
         let nodes = shard.clusterMembers
         guard nodes.count > 3 else { return false }
-        return replica.descriptor.hasChosenVoters(in: .topology) || nodes.count > GroupDescriptor.voterLimit
+        return replica.descriptor.hasPermanentLearners(in: .topology) || nodes.count > GroupDescriptor.voterLimit
             || nodes.contains { replica.descriptor.member($0) == nil && !hasReplacedStore($0) }
     }
 

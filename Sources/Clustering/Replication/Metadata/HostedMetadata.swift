@@ -22,7 +22,7 @@ final class HostedMetadata: HostedMachine {
         guard let leadership = replica.leadership else { return }
         let waiting = leadership.pending
         leadership.pending.removeAll()
-        shard.stores.checkAllStores()
+        shard.stores.checkAllDirectories()
         leadership.pending.append(waiting)
         shard.enqueue(replica)
         shard.metadataProposer.raiseFeatureLevelIfPossible()

@@ -81,20 +81,20 @@ struct MetadataEffects {
             if let metadata = shard.replicas[.topology] { shard.membership.review(metadata) }
         case .featureLevelRaised(let level):
             if shard.isMain { shard.output.events.append(.featureLevelRaised(level)) }
-            if !shard.histories.isRecorded { shard.histories.write() }
+            if !shard.startHistories.isRecorded { shard.startHistories.write() }
             for peer in shard.peerNodes { shard.leaders.announceAll(to: peer) }
             shard.peers.haveChanged = true
-            if let metadata = shard.replicas[.topology] { _ = shard.membership.voters.takesOver(metadata) }
+            if let metadata = shard.replicas[.topology] { _ = shard.membership.voters.scheduleIfResponsible(metadata) }
         case .queueDeleted(let record):
             shard.leaders.groupDeleted(record.group)
             shard.workers.groupDeleted(record.group)
             shard.removeReplica(record.group, at: index)
         case .storeReplaced(let peer, let store): shard.stores.storeReplaced(of: peer, by: store)
         case .storeRetired(let peer, _):
-            shard.stores.checkForeign(peer)
+            shard.stores.checkRetired(peer)
             if let metadata = shard.replicas[.topology] { shard.membership.review(metadata) }
         case .nodeIncarnation(shard.node, shard.incarnation):
-            if shard.lifecycle.hasUndescribed { shard.lifecycle.hostAllQueues() }
+            if shard.lifecycle.hasGroupsAwaitingDescriptor { shard.lifecycle.hostAllQueues() }
             shard.lossRecovery.removeOrphans()
         case .replaced:
             shard.followMembers()
@@ -116,16 +116,16 @@ struct MetadataEffects {
         shard.topology = newer
         for change in changes { perform(change, at: index) }
         // Restore the groups whose member list on disk was damaged, because the new metadata may supply it.
-        if shard.lifecycle.hasUndescribed { shard.lifecycle.hostAllQueues() }
+        if shard.lifecycle.hasGroupsAwaitingDescriptor { shard.lifecycle.hostAllQueues() }
         if let known {
             for group in shard.groups where !known.contains(group) {
-                shard.replicas[group].map(shard.readiness.noteMissed)
+                shard.replicas[group].map(shard.readiness.markLagging)
             }
         }
         shard.lifecycle.removeDeleted(at: index)
         for replica in shard.allReplicas { shard.membership.review(replica) }
         for peer in [shard.node] + shard.peerNodes {
-            let before = older.store(of: peer) ?? shard.founders.first { $0.node == peer }?.store
+            let before = older.store(of: peer) ?? shard.initialMembers.first { $0.node == peer }?.store
             if let before, let store = newer.store(of: peer), store != before {
                 shard.stores.storeReplaced(of: peer, by: store)
             }

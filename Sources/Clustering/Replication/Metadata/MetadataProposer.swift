@@ -7,9 +7,9 @@ protocol MetadataProposerHost: ShardContext {
     var topologyLeader: NodeID? { get }
     var clusterMembers: [NodeID] { get }
     var isZonePending: Bool { get }
-    var stores: StoreRegistry { get }
+    var stores: DirectoryRegistry { get }
 
-    func obstacle(to feature: ClusterFeature) -> String?
+    func blockingReason(to feature: ClusterFeature) -> String?
     func submit(_ batch: Proposal, to replica: Replica)
 }
 
@@ -32,7 +32,7 @@ final class MetadataProposer {
         let (id, encoded, isDue) = requests.add(
             command, node: shard.node, incarnation: shard.incarnation,
             deadline: shard.now + shard.configuration.topologyTimeout)
-        if let reason = command.feature.flatMap({ shard.obstacle(to: $0) }) {
+        if let reason = command.feature.flatMap({ shard.blockingReason(to: $0) }) {
             requests.applied(id.counter)
             shard.output.topologyApplied.append(TopologyApplied(request: id, outcome: .invalid(reason), changes: []))
             return id
@@ -110,7 +110,7 @@ final class MetadataProposer {
         guard requests.nextDeadline <= shard.now else { return }
         while let counter = requests.popExpired(now: shard.now) { shard.output.topologyExpired.append(counter) }
         forwardDue()
-        shard.stores.checkAllStores()
+        shard.stores.checkAllDirectories()
     }
 
     /// On the leader, raises the feature level to the highest that all nodes support. All of them must be connected,

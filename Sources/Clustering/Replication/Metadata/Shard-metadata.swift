@@ -17,7 +17,7 @@ extension Shard {
 
     /// Returns why the cluster cannot use a feature yet: some node runs an older release, or its release is unknown.
     /// Returns nil if every node understands the feature's commands.
-    package func obstacle(to feature: ClusterFeature) -> String? {
+    package func blockingReason(to feature: ClusterFeature) -> String? {
         guard !topology.isEnabled(feature) else { return nil }
         let others = clusterMembers.filter { $0 != node }
         let older = others.filter { peers[$0]?.featureLevel.map { $0 < feature.level } ?? false }
@@ -30,19 +30,19 @@ extension Shard {
 
     /// The same as `metadataVoters`, or nil if every node is meant to vote.
     package var chosenVoters: [NodeID]? {
-        replicas[.topology]?.descriptor.hasChosenVoters(in: .topology) ?? false ? metadataVoters : nil
+        replicas[.topology]?.descriptor.hasPermanentLearners(in: .topology) ?? false ? metadataVoters : nil
     }
 
     /// Returns why the cluster cannot admit another node; nil if it can.
-    package var admissionObstacle: String? {
+    package var admissionBlockingReason: String? {
         let count = clusterMembers.count
         guard count < TopologyLimit.nodes else { return "a cluster has at most \(TopologyLimit.nodes) nodes" }
         // Postpone the join: a node that joined just before the feature level is raised would stay a voter forever.
-        if count >= 3, !topology.isEnabled(.largeClusters), obstacle(to: .largeClusters) == nil {
+        if count >= 3, !topology.isEnabled(.largeClusters), blockingReason(to: .largeClusters) == nil {
             return "all nodes must be connected once, so that the cluster can enable its features"
         }
-        guard count >= GroupDescriptor.voterLimit else { return obstacle(to: .membership) }
-        return obstacle(to: .largeClusters).map { "for more than \(GroupDescriptor.voterLimit) nodes, \($0)" }
+        guard count >= GroupDescriptor.voterLimit else { return blockingReason(to: .membership) }
+        return blockingReason(to: .largeClusters).map { "for more than \(GroupDescriptor.voterLimit) nodes, \($0)" }
     }
 
     /// Whether the metadata log holds a change of the voters that this node has not applied.

@@ -13,6 +13,7 @@ extension Shard {
 
     /// Whether more zones are likely to be recorded soon: this node has a zone, and some live node has none recorded.
     package var expectsZones: Bool {
-        configuration.zone != nil && obstacle(to: .zones) == nil && liveNodes.contains { topology.zone(of: $0) == nil }
+        configuration.zone != nil && blockingReason(to: .zones) == nil
+            && liveNodes.contains { topology.zone(of: $0) == nil }
     }
 }

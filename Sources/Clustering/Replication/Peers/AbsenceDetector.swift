@@ -54,7 +54,7 @@ package final class AbsenceDetector {
         probes[peer] = nil
         if firstWatch == nil { firstWatch = shard.now }
         let isFresh =
-            shard.peers[peer].map { $0.end == .alleged && shard.now - $0.lostAt < shard.configuration.lossDelay }
+            shard.peers[peer].map { $0.end == .probable && shard.now - $0.lostAt < shard.configuration.lossDelay }
             ?? false
         schedule(peer, at: shard.now + (isFresh ? Self.endInterval : shard.configuration.lossDelay))
     }
@@ -89,7 +89,7 @@ package final class AbsenceDetector {
     }
 
     private func check(_ peer: NodeID) {
-        guard let state = shard.peers[peer], !state.isUp, state.end == .alleged || incarnationWithQueues(peer) != nil
+        guard let state = shard.peers[peer], !state.isUp, state.end == .probable || incarnationWithQueues(peer) != nil
         else {
             probes[peer] = nil
             claims[peer] = nil
@@ -105,7 +105,7 @@ package final class AbsenceDetector {
         guard isLost || isClaimed else { return watch(peer) }
         if state.end != .certain {
             guard let probe = probes[peer] else { return startProbe(about: peer) }
-            let timeout = state.end == .alleged && hasMostAnswers(probe) ? Self.stragglerTimeout : Self.answerTimeout
+            let timeout = state.end == .probable && hasMostAnswers(probe) ? Self.stragglerTimeout : Self.answerTimeout
             let isOpen = probe.open.contains { shard.isUp($0) } && shard.now - probe.askedAt < timeout
             if isOpen && !probe.isHeard {
                 return schedule(peer, at: probe.askedAt + timeout)
@@ -114,7 +114,7 @@ package final class AbsenceDetector {
             if probe.isHeard || !probe.hasWitnesses && silence < shard.configuration.lossDelay {
                 return watch(peer)
             }
-            if isLost && state.end == .alleged && probe.hasWitnesses { shard.nodeEnded(peer) }
+            if isLost && state.end == .probable && probe.hasWitnesses { shard.nodeEnded(peer) }
         }
         guard let incarnation = incarnationWithQueues(peer) else { return }
         let claimed = claims.removeValue(forKey: peer)?.queues ?? []
@@ -131,7 +131,7 @@ package final class AbsenceDetector {
 
     /// Whether most nodes and all voters have answered. Voters are essential: a node can serve while only they hear it.
     private func hasMostAnswers(_ probe: Probe) -> Bool {
-        guard shard.peers.areMany, probe.answers > shard.peerNodes.count / 2 else { return false }
+        guard shard.peers.isLargeCluster, probe.answers > shard.peerNodes.count / 2 else { return false }
         let members = shard.replicas[.topology]?.descriptor.members ?? []
         return !members.contains { $0.role == .voter && probe.open.contains($0.node) }
     }

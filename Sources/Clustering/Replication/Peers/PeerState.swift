@@ -8,13 +8,13 @@ struct PeerState {
         /// There is no evidence that the process has ended. It may be paused or partitioned.
         case open
         /// The process announced its shutdown, or its connections were closed by its side or by the network.
-        case alleged
+        case probable
         /// The process announced its shutdown or its connections closed, and no other node receives its heartbeats.
         case certain
     }
 
     /// The result of comparing lists of past node starts with the peer, to detect a disk restored from a backup.
-    enum HistoryCheck {
+    enum StartHistoryCheck {
         /// The peer is not connected, or its release is too old to check for disks restored from a backup.
         case unchecked
         case awaited
@@ -25,7 +25,7 @@ struct PeerState {
         var admitsMessages: Bool { self == .unchecked || self == .compatible }
     }
 
-    var historyCheck = HistoryCheck.unchecked
+    var startHistoryCheck = StartHistoryCheck.unchecked
     /// The durable log position that this node last sent the peer, so that the peer can detect a later rollback.
     var reportedFrame: UInt64 = 0
     var isUp = false
@@ -44,7 +44,7 @@ struct PeerState {
     var lostAt = Instant.zero
     /// Until this time, the data directory named in the peer's handshake is not trusted. The metadata has just recorded
     /// a new directory for the peer, and the open connection may be left over from its previous process.
-    var storeDistrustedUntil = Instant.zero
+    var directoryDistrustedUntil = Instant.zero
     /// Whether the process is known to have ended since its heartbeats stopped.
     var end = End.open
     /// The peer's data directory on the newest data connection; nil before the first connection.
@@ -54,7 +54,7 @@ struct PeerState {
     /// The failure timeout in the peer's last heartbeat.
     var failureTimeout: Interval?
     /// Whether the peer's data directory is retired, so its messages are ignored.
-    var isForeign = false
+    var isRetiredDirectory = false
     /// Whether the peer's data directory appears rolled back, so further messages on this connection are ignored.
     var isDistrusted = false
     /// Tracks how long the peer's heartbeats have disagreed with this node about which groups the peer leads.

@@ -15,7 +15,7 @@ struct Peers {
     private(set) var groupMembers: Set<NodeID> = []
 
     /// Whether the cluster has more nodes than a group can have voters, which needs `ClusterFeature.largeClusters`.
-    var areMany: Bool { nodes.count >= GroupDescriptor.voterLimit }
+    var isLargeCluster: Bool { nodes.count >= GroupDescriptor.voterLimit }
 
     subscript(node: NodeID) -> PeerState? {
         get { states[node] }
@@ -30,7 +30,7 @@ struct Peers {
 
     /// Whether a peer is connected, and has passed the check for rolled-back or diverged data or needs no such check.
     func hasAdmitted(_ peer: NodeID) -> Bool {
-        states[peer].map { $0.isLinked && !$0.isDistrusted && $0.historyCheck.admitsMessages } ?? false
+        states[peer].map { $0.isLinked && !$0.isDistrusted && $0.startHistoryCheck.admitsMessages } ?? false
     }
 
     mutating func add(_ node: NodeID) {

@@ -25,28 +25,28 @@ extension Shard {
         let node = identity.node
         guard peers[node] != nil else { return }
         workers.enqueue(.peerLinkUp(identity, level))
-        let isSameStore = peers[node]?.store == identity.store
-        let isNewProcess = peers[node]?.process != identity.incarnation || !isSameStore
+        let isSameDirectory = peers[node]?.store == identity.store
+        let isNewProcess = peers[node]?.process != identity.incarnation || !isSameDirectory
         peers[node]?.store = identity.store
         peers[node]?.process = identity.incarnation
         peers[node]?.featureLevel = level
         if isMain {
-            peers[node]?.isForeign = false
+            peers[node]?.isRetiredDirectory = false
             peers[node]?.isDistrusted = false
         }
         peers[node]?.isLinked = true
-        peers[node]?.storeDistrustedUntil = .zero
-        stores.checkForeign(node)
-        guard !(peers[node]?.isForeign ?? true) else { return }
-        if isMain { histories.peerLinkUp(node) }
+        peers[node]?.directoryDistrustedUntil = .zero
+        stores.checkRetired(node)
+        guard !(peers[node]?.isRetiredDirectory ?? true) else { return }
+        if isMain { startHistories.peerLinkUp(node) }
         balancer.updateConnectivity(newLink: node)
         // A transfer to the preferred leader may have been lost with the previous link.
         if !isNewProcess { balancer.scheduleReturn(of: node) }
         stores.peerLinkUp(node, on: identity.store)
         // A new connection starts without backpressure.
         setBackedUp(node, false, now: now)
-        idle.broadcast(.linkUp(node, isNewProcess: isNewProcess, isSameStore: isSameStore))
-        stores.checkStore(of: node)
+        idle.broadcast(.linkUp(node, isNewProcess: isNewProcess, isSameDirectory: isSameDirectory))
+        stores.checkDirectory(of: node)
         metadataProposer.raiseFeatureLevelIfPossible()
         leaders.announceAll(to: node)
         metadataProposer.peerLinkUp(node)
@@ -60,7 +60,7 @@ extension Shard {
         peers[node]?.isLinked = false
         lossRecovery.peerLinkDown(node)
         catchUps.peerLinkDown(node)
-        if isMain { histories.peerLinkDown(node) }
+        if isMain { startHistories.peerLinkDown(node) }
         balancer.peerLinkDown(node)
         leaders.peerLinkDown(node)
         idle.broadcast(.linkDown(node))
@@ -82,7 +82,7 @@ extension Shard {
         balancer.nodeUp(node, isSameProcess: isSameProcess)
         balancer.updateConnectivity()
         idle.broadcast(.nodeUp(node, isNewProcess: isNewProcess))
-        stores.checkStore(of: node)
+        stores.checkDirectory(of: node)
     }
 
     /// Handles a node whose heartbeats have stopped. Its non-idle groups elect at once, most recently active first.
@@ -92,7 +92,7 @@ extension Shard {
         self.now = now
         guard peers[node] != nil else { return }
         workers.enqueue(.nodeSuspected(node, hasEnded: hasEnded))
-        if hasEnded { peers[node]?.end = .alleged }
+        if hasEnded { peers[node]?.end = .probable }
         if isUp(node) { peers[node]?.lostAt = now }
         peers[node]?.isUp = false
         peers[node]?.isSuspected = true

@@ -4,16 +4,16 @@ extension Shard {
     /// Handles a peer's payload. Stops at a malformed message and returns false; the caller then resets the peer link.
     package func receive(_ payload: Bytes, from node: NodeID, now: Instant) -> Bool {
         self.now = now
-        guard let peer = peers[node], !peer.isForeign, !peer.isDistrusted else { return true }
+        guard let peer = peers[node], !peer.isRetiredDirectory, !peer.isDistrusted else { return true }
         var reader = PeerPayloadReader(payload)
-        var isAdmitted = peer.historyCheck.admitsMessages
+        var isAdmitted = peer.startHistoryCheck.admitsMessages
         do {
             while let message = try reader.next() {
                 guard isAdmitted || message.kind == .storeHistories else { continue }
                 try receive(message.kind, message.content, group: message.group, from: node)
                 guard message.kind == .storeHistories else { continue }
                 guard let peer = peers[node], !peer.isDistrusted else { return true }
-                isAdmitted = peer.historyCheck.admitsMessages
+                isAdmitted = peer.startHistoryCheck.admitsMessages
             }
             return true
         } catch {
@@ -32,7 +32,7 @@ extension Shard {
         case .raft where !trust.mayReplicate, .snapshot where !trust.mayReplicate,
             .repair where !trust.mayReplicate, .repairRequest where !trust.mayReplicate:
             break
-        case .storeHistories: try histories.receive(histories: content, from: node)
+        case .storeHistories: try startHistories.receive(startHistories: content, from: node)
         case .raft: try received(raft: content, group: group, from: node)
         case .client, .leader, .leaderToLoop:
             try kind.groupKind.flatMap { service(for: $0) }?.receive(kind, content, group: group, from: node)
@@ -68,7 +68,7 @@ extension Shard {
         switch message {
         case .offer(let offer): snapshotReceiver.receiveOffer(offer, replica, from: node)
         case .request(let name, let after, let offset):
-            guard follows(node, replica) else { return }
+            guard replicatesTo(node, replica) else { return }
             snapshotSender.partRequested(replica, name, after: after, offset: offset, to: node)
         case .entries(let name, let after, let through, let entries):
             snapshotReceiver.receiveEntries(entries, name, after: after, through: through, replica, from: node)

@@ -21,15 +21,15 @@ extension Shard {
     }
 
     /// Returns a node's data directory according to the local metadata, or else the cluster's initial configuration.
-    package func clusterStore(of node: NodeID) -> StoreID? {
+    package func registeredDirectory(of node: NodeID) -> StoreID? {
         if let store = topology.store(of: node) { return store }
-        return topology.isForgotten(node) ? nil : founders.first { $0.node == node }?.store
+        return topology.isForgotten(node) ? nil : initialMembers.first { $0.node == node }?.store
     }
 
     /// The cluster's nodes according to its initial configuration and the local metadata, sorted.
     package var clusterMembers: [NodeID] {
-        let founding = founders.map(\.node).filter { !topology.isForgotten($0) }
-        return Set(founding + topology.members).sorted()
+        let initialDescriptor = initialMembers.map(\.node).filter { !topology.isForgotten($0) }
+        return Set(initialDescriptor + topology.members).sorted()
     }
 
     package func addPeer(_ peer: NodeID) {

@@ -8,7 +8,7 @@ package import Topology
 /// u32 nonce, and the u16 epoch and u32 incarnation of its last recovery, or zeros. Then u8 1 if `past` follows, or 0.
 package struct ClusterEpoch: Hashable, Sendable {
     /// A node's process that took part in the forced recovery.
-    struct Founder: Hashable, Sendable {
+    struct InitialMember: Hashable, Sendable {
         var node: NodeID
         var store: StoreID
         var incarnation: Incarnation
@@ -23,24 +23,25 @@ package struct ClusterEpoch: Hashable, Sendable {
         var start: Incarnation
     }
 
-    package static let first = ClusterEpoch(range: EpochRange(number: 0), id: 0, founders: [])
+    package static let first = ClusterEpoch(range: EpochRange(number: 0), id: 0, initialMembers: [])
 
     package let range: EpochRange
     /// A random number that distinguishes two recoveries from the same backup.
     let id: UInt64
-    let founders: [Founder]
+    let initialMembers: [InitialMember]
     /// The start histories of the recovered directories, which a node that missed the recovery must match to join
     /// later. Only the first recovery admits such nodes, because entering an epoch discards the starts to compare.
     var past: StartHistories?
 
     var isFirst: Bool { range.number == 0 }
 
-    func founder(on store: StoreID) -> Founder? { founders.first { $0.store == store } }
+    func initialMember(on store: StoreID) -> InitialMember? { initialMembers.first { $0.store == store } }
 
     /// For each recovered directory, the start before which its history no longer counts in rollback checks.
     var recoveredStarts: [StoreID: Incarnation] {
         Dictionary(
-            founders.compactMap { founder in founder.recovery.map { (founder.store, $0.start) } }, uniquingKeysWith: max
+            initialMembers.compactMap { initialMember in initialMember.recovery.map { (initialMember.store, $0.start) }
+            }, uniquingKeysWith: max
         )
     }
 
@@ -51,14 +52,14 @@ package struct ClusterEpoch: Hashable, Sendable {
     func admits(_ store: StoreID, in state: StartHistoryMessage) -> Bool {
         guard state.epoch.range.number < range.number else { return false }
         guard !state.isEmpty else { return true }
-        guard let founder = founder(on: store) else {
+        guard let initialMember = initialMember(on: store) else {
             guard let past, state.epoch.isFirst, !state.awaitsEpoch else { return false }
-            return state.histories.followed.merged(with: past) != nil
+            return state.startHistories.followed.merged(with: past) != nil
         }
         // A crash may have erased the record of that start. The next start still found its number on disk.
-        return state.histories[store].contains { start in
-            start.incarnation == founder.incarnation && start.nonce == founder.nonce
-                || start.found.incarnation == founder.incarnation
+        return state.startHistories[store].contains { start in
+            start.incarnation == initialMember.incarnation && start.nonce == initialMember.nonce
+                || start.found.incarnation == initialMember.incarnation
         }
     }
 }
@@ -67,14 +68,14 @@ extension ClusterEpoch {
     func encode(into writer: inout ByteWriter) {
         writer.write(range.number)
         writer.write(id)
-        writer.write(UInt8(founders.count))
-        for founder in founders {
-            writer.write(founder.node.rawValue)
-            writer.write(store: founder.store)
-            writer.write(founder.incarnation.rawValue)
-            writer.write(founder.nonce)
-            writer.write(founder.recovery?.range.number ?? 0)
-            writer.write(founder.recovery?.start.rawValue ?? 0)
+        writer.write(UInt8(initialMembers.count))
+        for initialMember in initialMembers {
+            writer.write(initialMember.node.rawValue)
+            writer.write(store: initialMember.store)
+            writer.write(initialMember.incarnation.rawValue)
+            writer.write(initialMember.nonce)
+            writer.write(initialMember.recovery?.range.number ?? 0)
+            writer.write(initialMember.recovery?.start.rawValue ?? 0)
         }
         writer.write(UInt8(past == nil ? 0 : 1))
         past?.encode(into: &writer)
@@ -83,16 +84,17 @@ extension ClusterEpoch {
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let range = EpochRange(number: try reader.read())
         let id = try reader.read(UInt64.self)
-        var founders: [Founder] = []
+        var initialMembers: [InitialMember] = []
         for _ in 0..<(try reader.read(UInt8.self)) {
-            var founder = Founder(
+            var initialMember = InitialMember(
                 node: NodeID(try reader.read()), store: try reader.readStore(),
                 incarnation: Incarnation(try reader.read()), nonce: try reader.read())
             let last = Recovery(range: EpochRange(number: try reader.read()), start: Incarnation(try reader.read()))
-            if last.range.number > 0 { founder.recovery = last }
-            founders.append(founder)
+            if last.range.number > 0 { initialMember.recovery = last }
+            initialMembers.append(initialMember)
         }
         let past = try reader.read(UInt8.self) == 1 ? try StartHistories(decoding: &reader) : nil
-        self = range.number == 0 ? .first : ClusterEpoch(range: range, id: id, founders: founders, past: past)
+        self =
+            range.number == 0 ? .first : ClusterEpoch(range: range, id: id, initialMembers: initialMembers, past: past)
     }
 }

@@ -38,21 +38,21 @@ package struct GroupLosses: Sendable {
     ///   - lost: the nodes whose data directories are permanently lost.
     /// - Returns: nil if the losses do not affect the group, or if this directory is not a surviving voter.
     package init?(_ recovered: RecoveredGroup, store: StoreID, lost: Set<NodeID>) {
-        guard let created = recovered.created, let founding = try? GroupDescriptor(decoding: created),
-            !founding.isVolatile
+        guard let created = recovered.created, let initialDescriptor = try? GroupDescriptor(decoding: created),
+            !initialDescriptor.isVolatile
         else { return nil }
         let restored = RestoredLog(recovered)
         let log = TermLog(restored)
         var metadata = ReplicaMetadata(storedIn: recovered)
         let configurations = metadata.configurations(base: restored.snapshotIndex) { log.term(at: $0) }
-        let descriptor = (configurations.last?.descriptor ?? founding)
+        let descriptor = (configurations.last?.descriptor ?? initialDescriptor)
             .after(metadata.losses, in: recovered.group, on: store)
         // Forget members declared lost earlier once all have left the group. Their nodes may be back with new disks.
-        let inForce = configurations.isEmpty ? [founding] : configurations.suffix(2).map(\.descriptor)
+        let inForce = configurations.isEmpty ? [initialDescriptor] : configurations.suffix(2).map(\.descriptor)
         let named = Set(inForce.flatMap(\.members).map(\.store))
         if !metadata.losses.contains(where: { named.contains($0.store) }) { metadata.losses = [] }
         // A permanent learner may have the longest log, so all members take part in the recovery of its group.
-        let hasLearners = descriptor.hasChosenVoters(in: recovered.group)
+        let hasLearners = descriptor.hasPermanentLearners(in: recovered.group)
         let voters = descriptor.members.filter { hasLearners || $0.role == .voter }
         let left = voters.filter { !lost.contains($0.node) }
         // An operator may declare more nodes lost before the group has recovered from the first ones.
@@ -74,12 +74,14 @@ package struct GroupLosses: Sendable {
         }
         // Forget a disk declared lost earlier if it has left the group. Keep declarations that cover a whole node.
         metadata.losses.removeAll { loss in
-            loss.store != .anyStore(of: loss.node) && !descriptor.members.contains { $0.store == loss.store }
+            loss.store != .anyDirectory(of: loss.node) && !descriptor.members.contains { $0.store == loss.store }
         }
         metadata.losses += losses
         // Record every lost node, even one that is no voter here, or the replica would wait for it before campaigning.
         let unnamed = lost.filter { node in !metadata.losses.contains { $0.node == node } }.sorted()
-        metadata.losses += unnamed.map { GroupDescriptor.Member(node: $0, store: .anyStore(of: $0), role: .learner) }
+        metadata.losses += unnamed.map {
+            GroupDescriptor.Member(node: $0, store: .anyDirectory(of: $0), role: .learner)
+        }
         let unverifiedEnd = max(metadata.unverified.through, recovered.strayThrough)
         let isIntact = restored.mayVote && restored.mayLead && unverifiedEnd <= restored.snapshotIndex
         quorumState = isIntact ? .needsRecovery : .isDamaged
@@ -89,7 +91,7 @@ package struct GroupLosses: Sendable {
 
 extension StoreID {
     /// A wildcard that stands for any data directory of a node.
-    static func anyStore(of node: NodeID) -> StoreID { StoreID(high: .max, low: .max - UInt64(node.rawValue)) }
+    static func anyDirectory(of node: NodeID) -> StoreID { StoreID(high: .max, low: .max - UInt64(node.rawValue)) }
 }
 
 extension GroupDescriptor {
@@ -122,7 +124,7 @@ extension GroupDescriptor {
     /// Returns this configuration as the replica in `store` uses it. If a group with permanent learners has lost its
     /// quorum, each survivor regards itself as the only voter, and `LossRecovery` lets just one of them campaign.
     func after(_ losses: [Member], in group: GroupID, on store: StoreID) -> GroupDescriptor {
-        guard !losses.isEmpty, hasChosenVoters(in: group), members.contains(where: { $0.store == store }),
+        guard !losses.isEmpty, hasPermanentLearners(in: group), members.contains(where: { $0.store == store }),
             lacksQuorum(without: { member in losses.contains { $0.store == member.store } })
         else { return after(losses) }
         var next = self

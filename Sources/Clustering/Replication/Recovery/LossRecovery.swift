@@ -11,11 +11,11 @@ protocol LossRecoveryHost: ShardContext {
 
     func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool
     func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
-    func clusterStore(of node: NodeID) -> StoreID?
+    func registeredDirectory(of node: NodeID) -> StoreID?
     func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
 }
 
-/// Makes the most up-to-date log lead each group after a forced recovery; see `GroupLosses` and `EpochFounder`.
+/// Makes the most up-to-date log lead each group after a forced recovery; see `GroupLosses` and `EpochStarter`.
 ///
 /// A recovered replica may have an outdated member list, or may have forgotten what it acknowledged. It could then help
 /// to elect a leader that truncates another survivor's entries, so it first asks all survivors where their logs end.
@@ -25,7 +25,7 @@ package final class LossRecovery {
 
     private unowned let shard: any LossRecoveryHost
     /// The permanently lost data directories and their nodes, according to the local replicas' stored metadata.
-    private var lostStores: [StoreID: NodeID] = [:]
+    private var lostDirectories: [StoreID: NodeID] = [:]
     /// The last index and term of each peer's logs.
     private var logEnds: [NodeID: [GroupID: LogEnd]] = [:]
     private var askedAt: [NodeID: Instant] = [:]
@@ -46,45 +46,45 @@ package final class LossRecovery {
     func replicaAdded(_ replica: Replica) {
         if replica.group == .topology { initialMetadataEnd = LogEnd(of: replica) }
         let isOver = !replica.hasOpenLosses
-        for member in replica.losses where !isOver || member.store != .anyStore(of: member.node) {
-            lostStores[member.store] = member.node
+        for member in replica.losses where !isOver || member.store != .anyDirectory(of: member.node) {
+            lostDirectories[member.store] = member.node
         }
     }
 
     /// Adds the permanently lost data directories that another shard (a thread hosting replicas) found at startup.
-    func addLosses(of other: LossRecovery) { lostStores.merge(other.lostStores) { own, _ in own } }
+    func addLosses(of other: LossRecovery) { lostDirectories.merge(other.lostDirectories) { own, _ in own } }
 
-    func isLost(_ store: StoreID) -> Bool { lostStores[store] != nil }
+    func isLost(_ store: StoreID) -> Bool { lostDirectories[store] != nil }
 
-    func isLost(_ store: StoreID, of node: NodeID) -> Bool { lostStores[store] == node }
+    func isLost(_ store: StoreID, of node: NodeID) -> Bool { lostDirectories[store] == node }
 
     /// Whether a peer's data is permanently lost. A peer that has rejoined on a new disk may hold newer entries.
     func isLost(_ peer: NodeID, for replica: Replica) -> Bool {
         // To learn which disk a peer uses, a queue consults the cluster metadata. The Raft group that stores that
         // metadata consults its own member list instead.
         guard replica.group == .topology else {
-            if lostStores[.anyStore(of: peer)] == peer { return true }
-            guard let store = shard.clusterStore(of: peer), !store.isAwaited else {
-                return lostStores.values.contains(peer)
+            if lostDirectories[.anyDirectory(of: peer)] == peer { return true }
+            guard let store = shard.registeredDirectory(of: peer), !store.isAwaited else {
+                return lostDirectories.values.contains(peer)
             }
-            return lostStores[store] == peer
+            return lostDirectories[store] == peer
         }
         let losses = replica.losses.filter { $0.node == peer }.map(\.store)
-        guard !losses.isEmpty, !losses.contains(.anyStore(of: peer)) else { return !losses.isEmpty }
+        guard !losses.isEmpty, !losses.contains(.anyDirectory(of: peer)) else { return !losses.isEmpty }
         return replica.descriptor.member(peer).map { losses.contains($0.store) } ?? true
     }
 
     /// The nodes whose disks were declared lost but are still listed in this node's cluster metadata, ascending.
     var unreportedLosses: [NodeID] {
-        Set(lostStores.filter { shard.clusterStore(of: $0.value) == $0.key }.map(\.value)).sorted()
+        Set(lostDirectories.filter { shard.registeredDirectory(of: $0.value) == $0.key }.map(\.value)).sorted()
     }
 
     /// Proposes to record permanently lost data directories in the cluster metadata, whose leader may not know of them.
     /// Does nothing until this node's copy of the metadata is up to date.
     func reportLosses() {
-        guard shard.isMain, !lostStores.isEmpty, shard.isMetadataCurrent else { return }
+        guard shard.isMain, !lostDirectories.isEmpty, shard.isMetadataCurrent else { return }
         for node in unreportedLosses {
-            guard let store = shard.clusterStore(of: node) else { continue }
+            guard let store = shard.registeredDirectory(of: node) else { continue }
             _ = shard.propose(.replaceStore(node, store, by: store.awaited), now: shard.now)
         }
     }
@@ -102,17 +102,17 @@ package final class LossRecovery {
 
     func enter(_ epoch: ClusterEpoch) {
         (logEnds, askedAt) = ([:], [:])
-        recovered = epoch.founder(on: shard.store)?.recovery?.range ?? EpochRange(number: 0)
+        recovered = epoch.initialMember(on: shard.store)?.recovery?.range ?? EpochRange(number: 0)
     }
 
     /// Whether the replica was recovered, and no leader of the new epoch has brought its log up to date yet.
-    func isAsRecovered(_ replica: Replica) -> Bool {
+    func predatesEpoch(_ replica: Replica) -> Bool {
         replica.raft.lastTerm < termFloor && replica.group.rawValue < recovered.idFloor && !replica.isVolatile
     }
 
     /// Moves a recovered replica past all terms in which it may have voted. Call it before Raft sees a message.
     func skipForgottenTerms(_ replica: Replica) {
-        guard replica.raft.term < termFloor, isAsRecovered(replica), !shard.planted(.reusesQueueIDs) else { return }
+        guard replica.raft.term < termFloor, predatesEpoch(replica), !shard.planted(.reusesQueueIDs) else { return }
         shard.step(replica) { [termFloor] in $0.skip(to: termFloor, into: &$1) }
     }
 
@@ -121,7 +121,7 @@ package final class LossRecovery {
     func isCandidate(_ replica: Replica, in epoch: ClusterEpoch? = nil) -> Bool {
         let epoch = epoch ?? self.epoch
         guard !epoch.isFirst, !shard.planted(.ignoresLearnerLogs) else { return replica.raft.canCampaign }
-        let voters = replica.descriptor.members.count { $0.role == .voter && epoch.founder(on: $0.store) != nil }
+        let voters = replica.descriptor.members.count { $0.role == .voter && epoch.initialMember(on: $0.store) != nil }
         replica.raft.eligibility.mayLeadAsLearner =
             replica.group.rawValue < epoch.range.idFloor && replica.raft.lastIndex > .zero && voters >= replica.quorum
             && replica.term(at: replica.raft.commit) ?? .zero < epoch.range.termFloor
@@ -131,17 +131,18 @@ package final class LossRecovery {
     /// Whether a replica may campaign now. A queue also waits until the cluster metadata is up to date and shows the
     /// lost nodes, because this node may no longer be a member of the queue.
     func allowsCampaign(_ replica: Replica) -> Bool {
-        guard !replica.losses.isEmpty || isAsRecovered(replica) else { return true }
-        guard !replica.hasOpenLosses && !isAsRecovered(replica) || isBest(LogEnd(of: replica), for: replica) else {
+        guard !replica.losses.isEmpty || predatesEpoch(replica) else { return true }
+        guard !replica.hasOpenLosses && !predatesEpoch(replica) || isBest(LogEnd(of: replica), for: replica) else {
             return false
         }
         guard replica.group != .topology else { return true }
-        return shard.isMetadataCurrent && replica.losses.allSatisfy { shard.clusterStore(of: $0.node) != $0.store }
+        return shard.isMetadataCurrent
+            && replica.losses.allSatisfy { shard.registeredDirectory(of: $0.node) != $0.store }
     }
 
     /// Whether a replica may answer a candidate whose log ends as given.
     func allowsVote(_ replica: Replica, for candidate: LogEnd) -> Bool {
-        !isAsRecovered(replica) || candidate.term >= termFloor || isBest(candidate, for: replica)
+        !predatesEpoch(replica) || candidate.term >= termFloor || isBest(candidate, for: replica)
     }
 
     /// Whether all survivors have reported where their logs end, and no possible leader is ahead of `end`.
@@ -152,7 +153,7 @@ package final class LossRecovery {
             if !unheard.contains(where: shard.isLinked) { report(awaited: unheard) }
             return false
         }
-        guard replica.isAlone, replica.descriptor.hasChosenVoters(in: replica.group) else {
+        guard replica.isAlone, replica.descriptor.hasPermanentLearners(in: replica.group) else {
             return isBestLog(end, of: replica.group)
         }
         return hasBestMetadataLog && !canFormerVotersElect(replica)
@@ -190,9 +191,9 @@ package final class LossRecovery {
     /// Returns the nodes that may have a log of the replica's group. A large cluster does not wait for an absent node
     /// if the current metadata and the replica agree on the members, and that node is not among them.
     private func possibleHolders(of replica: Replica) -> Set<NodeID> {
-        guard replica.hasOpenLosses else { return Set(epoch.founders.map(\.node)).intersection(shard.peerNodes) }
+        guard replica.hasOpenLosses else { return Set(epoch.initialMembers.map(\.node)).intersection(shard.peerNodes) }
         let members = Set(replica.descriptor.members.map(\.node))
-        guard shard.peers.areMany, shard.isMetadataCurrent,
+        guard shard.peers.isLargeCluster, shard.isMetadataCurrent,
             let queue = shard.topology.queue(group: replica.group), members == Set(queue.replicas.map(\.node))
         else { return members.union(shard.peerNodes + shard.clusterMembers) }
         return members.union(shard.peerNodes.filter { shard.isUp($0) })

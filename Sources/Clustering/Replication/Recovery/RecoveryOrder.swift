@@ -6,19 +6,19 @@ import Topology
 /// The forced recovery that `warren recover` writes into the log of a stopped node.
 package enum RecoveryOrder: Sendable {
     case olderCopy
-    /// `foundsEpoch` is false while a survivor may run a release without epochs.
-    case lost(Set<NodeID>, foundsEpoch: Bool)
+    /// `startsEpoch` is false while a survivor may run a release without epochs.
+    case lost(Set<NodeID>, startsEpoch: Bool)
 
     /// Returns the records to append. If the metadata needs the recovery, the node then waits for a new epoch.
     package func records(for store: RecoveredStore) -> [LogRecord] {
-        guard case .lost(let nodes, let foundsEpoch) = self else {
+        guard case .lost(let nodes, let startsEpoch) = self else {
             return store.groups.filter { $0.group == .topology }.map {
                 record(ReplicaMetadata(storedIn: $0), in: store)
             }
         }
         return store.groups.compactMap { GroupLosses($0, store: store.storeID, lost: nodes) }.compactMap { losses in
             guard let metadata = losses.metadata else { return nil }
-            guard foundsEpoch && losses.group == .topology else {
+            guard startsEpoch && losses.group == .topology else {
                 return .configuration(group: losses.group, metadata.encoded())
             }
             return record(metadata, in: store)
@@ -29,10 +29,10 @@ package enum RecoveryOrder: Sendable {
         var metadata = metadata
         metadata.awaitsEpoch = true
         // Record this write as a start. Otherwise its log frame could mask the loss of an earlier start.
-        if let last = metadata.histories?[store.storeID].last, last.incarnation < store.incarnation {
-            let found = StoreMark(incarnation: store.previousIncarnation, frame: store.lastFrame)
-            metadata.histories?.add(
-                StoreStart(incarnation: store.incarnation, nonce: 0, found: found), on: store.storeID)
+        if let last = metadata.startHistories?[store.storeID].last, last.incarnation < store.incarnation {
+            let found = StartupLogPosition(incarnation: store.previousIncarnation, frame: store.lastFrame)
+            metadata.startHistories?.add(
+                NodeStart(incarnation: store.incarnation, nonce: 0, found: found), on: store.storeID)
         }
         return .configuration(group: .topology, metadata.encoded())
     }

@@ -13,7 +13,7 @@ package struct DamagedEntries {
     /// The number of repair requests so far, which selects the next member to ask.
     var asked = 0
     /// Whether the damaged entries are the only reason that the replica may not lead.
-    var barLeading = false
+    var blocksLeading = false
     /// Since when this damaged replica has seen a majority of its group reachable, but no leader.
     var leaderlessSince: Instant?
 

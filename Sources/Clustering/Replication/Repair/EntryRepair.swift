@@ -12,7 +12,7 @@ protocol EntryRepairHost: ShardContext {
     var entryLoader: EntryLoader { get }
 
     func isReachable(_ node: NodeID, of replica: Replica) -> Bool
-    func follows(_ peer: NodeID, _ replica: Replica) -> Bool
+    func replicatesTo(_ peer: NodeID, _ replica: Replica) -> Bool
     func hearsMajority(_ replica: Replica) -> Bool
     func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
     func eligibilityChanged(_ replica: Replica)
@@ -72,7 +72,7 @@ package final class EntryRepair {
         if replica.machine == nil { replica.damaged.insert(.zero, nil) }
         guard !replica.damaged.isEmpty else { return }
         let isIntact = recovered.usableEntries.count == recovered.entries.count
-        replica.damaged.barLeading = recovered.mayVote && isIntact
+        replica.damaged.blocksLeading = recovered.mayVote && isIntact
         totals.found += recovered.damaged.count + recovered.missing.count
         let index = replica.damaged.first(1)[0].index
         shard.output.events.append(.entryDamaged(replica.group, index, at: replica.locations[index]))
@@ -87,7 +87,7 @@ package final class EntryRepair {
         replica.damaged.insert(location.index, location.term)
         // A replica that cannot apply a damaged entry cannot serve clients, so it leads only as a last resort.
         if location.index > replica.applied && !replica.peers.isEmpty && !replica.raft.eligibility.mayLeadDamaged {
-            if replica.raft.mayLeadNow { replica.damaged.barLeading = true }
+            if replica.raft.mayLeadNow { replica.damaged.blocksLeading = true }
             replica.raft.forbidLeading()
             if replica.isLeader { shard.step(replica) { $0.quorumLost(into: &$1) } }
         }
@@ -138,7 +138,7 @@ package final class EntryRepair {
     private func rewrite(_ record: DamagedRecord, _ replica: Replica) {
         switch record.kind {
         case .groupCreated:
-            shard.output.records.append(.groupCreated(group: replica.group, replica.founding.encoded()))
+            shard.output.records.append(.groupCreated(group: replica.group, replica.initialDescriptor.encoded()))
         case .configuration: shard.writeReplicaMetadata(replica)
         case .snapshot:
             guard shard.snapshotTaker.replaceDamaged(replica) else { return }
@@ -217,8 +217,8 @@ package final class EntryRepair {
     /// Lets a replica lead again once it has no damaged entries left.
     func finish(_ replica: Replica) {
         invariant(replica.damaged.isEmpty, "a replica may lead again only once all of its entries are repaired")
-        guard replica.damaged.barLeading else { return }
-        replica.damaged.barLeading = false
+        guard replica.damaged.blocksLeading else { return }
+        replica.damaged.blocksLeading = false
         stopLeadingDamaged(replica)
         if !replica.verification.isWaiting { replica.raft.permit(voting: false, leading: true) }
         shard.eligibilityChanged(replica)
@@ -236,7 +236,7 @@ package final class EntryRepair {
             while !reader.isAtEnd { wanted.append((LogIndex(try reader.read()), Term(try reader.read()))) }
             return wanted
         }
-        guard let replica = shard.replicas[group], shard.follows(node, replica) else { return }
+        guard let replica = shard.replicas[group], shard.replicatesTo(node, replica) else { return }
         // Offer a snapshot if a requested entry has been compacted away.
         let base = replica.locations.base
         if replica.isLeader, wanted.contains(where: { $0.0 <= base && replica.locations[$0.0] == nil }) {
@@ -273,7 +273,7 @@ package final class EntryRepair {
     /// snapshot. So it leads, sends a follower the rest of its log, and transfers the leadership. This is as safe as
     /// any election, because the index and term of every damaged entry are known.
     func considerLeadingDamaged(_ replica: Replica) {
-        guard replica.damaged.barLeading, replica.unverified == .none, replica.raft.mayVoteNow else { return }
+        guard replica.damaged.blocksLeading, replica.unverified == .none, replica.raft.mayVoteNow else { return }
         if let leadership = replica.leadership { return transferLeadership(of: replica, leadership) }
         guard replica.knownLeader == nil, shard.hearsMajority(replica) else { return stopLeadingDamaged(replica) }
         let since = replica.damaged.leaderlessSince ?? shard.now

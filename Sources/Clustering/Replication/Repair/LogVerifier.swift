@@ -75,8 +75,8 @@ final class LogVerifier {
         guard replica.verification.isWaiting else { return }
         invariant(shard.trust.mayVote, "catching up never restores the vote of a rolled-back data directory")
         replica.verification.isWaiting = false
-        replica.damaged.barLeading = !replica.damaged.isEmpty
-        replica.raft.permit(voting: true, leading: !replica.damaged.barLeading)
+        replica.damaged.blocksLeading = !replica.damaged.isEmpty
+        replica.raft.permit(voting: true, leading: !replica.damaged.blocksLeading)
         shard.readiness.voteRegained(replica.group)
         shard.eligibilityChanged(replica)
     }
@@ -85,7 +85,7 @@ final class LogVerifier {
     /// A commit in a new term restores the replica's right to vote, which it might otherwise lack for the whole term.
     func renewTermIfDue(_ replica: Replica) {
         guard replica.verification.isWaiting, replica.unverified.lostThrough > .zero, knowsMembers(replica),
-            replica.isNamed
+            replica.isInDescriptor
         else { return }
         shard.stayActive(replica)
         let isQuiet = replica.raft.hasAllCommitted && shard.now - replica.election.lastActivity >= Self.idleDelay

@@ -7,11 +7,11 @@ import Raft
 final class Replica {
     let group: GroupID
     /// The members at the group's creation.
-    let founding: GroupDescriptor
+    let initialDescriptor: GroupDescriptor
     /// The contents of the configuration entries by index. `adoptConfiguration` prunes old ones.
     var descriptors: [LogIndex: GroupDescriptor]
     let losses: [GroupDescriptor.Member]
-    var isVolatile: Bool { founding.isVolatile }
+    var isVolatile: Bool { initialDescriptor.isVolatile }
     private(set) var descriptor: GroupDescriptor
     private(set) var configurationIndex = LogIndex.zero
     /// The other members, in order.
@@ -46,7 +46,7 @@ final class Replica {
     var thrifty = ThriftyReplication()
     var reads = WaitingReads()
     var election: Election
-    var listed = WorkListFlags()
+    var workFlags = WorkListFlags()
 
     var snapshots: OwnSnapshots
     var reception = SnapshotReception()
@@ -57,21 +57,21 @@ final class Replica {
 
     /// `configurations` and `losses` come from the stored `ReplicaMetadata`, and must be valid for the restored log.
     init(
-        group: GroupID, founding: GroupDescriptor, stateType: any GroupState.Type,
+        group: GroupID, initialDescriptor: GroupDescriptor, stateType: any GroupState.Type,
         configurations: [ReplicaMetadata.Configuration],
         losses: [GroupDescriptor.Member], node: NodeID, store: StoreID, restored: RestoredLog,
         locations: EntryLocations, snapshotThreshold: Int, now: Instant
     ) {
         self.group = group
-        self.founding = founding
+        self.initialDescriptor = initialDescriptor
         self.stateType = stateType
         self.losses = losses
-        let identity = GroupDescriptor.Member(node: node, store: store, since: founding.revision)
+        let identity = GroupDescriptor.Member(node: node, store: store, since: initialDescriptor.revision)
         self.identity = identity
         self.descriptors = Dictionary(
             configurations.map { ($0.index, $0.descriptor) }, uniquingKeysWith: { _, last in last })
-        self.descriptor = founding
-        self.peers = founding.members.map(\.node).filter { $0 != node }
+        self.descriptor = initialDescriptor
+        self.peers = initialDescriptor.members.map(\.node).filter { $0 != node }
         var restored = restored
         restored.configurations = configurations.map {
             IndexedConfiguration(
@@ -80,7 +80,7 @@ final class Replica {
         }
         self.raft = RaftCore(
             id: node, group: group,
-            configuration: founding.after(losses, in: group, on: identity.store).configuration(for: identity),
+            configuration: initialDescriptor.after(losses, in: group, on: identity.store).configuration(for: identity),
             restored: restored)
         self.applied = restored.snapshotIndex
         self.tail = EntryTail(next: restored.lastIndex.next)
@@ -104,7 +104,7 @@ final class Replica {
 
     /// Returns the members of the configuration at `index`, demoting voters whose disks an operator declared lost.
     func descriptor(at index: LogIndex) -> GroupDescriptor {
-        (descriptors[index] ?? founding).after(losses, in: group, on: identity.store)
+        (descriptors[index] ?? initialDescriptor).after(losses, in: group, on: identity.store)
     }
 
     /// The Raft configurations in log order, from the one at the snapshot index to the current one.
@@ -119,9 +119,9 @@ final class Replica {
 
     var isVoter: Bool { descriptor.member(node) == identity }
     /// Whether the current configuration includes this replica in any role.
-    var isNamed: Bool { descriptor.member(node)?.isSame(as: identity) ?? false }
+    var isInDescriptor: Bool { descriptor.member(node)?.isSame(as: identity) ?? false }
     /// Whether this replica has its final role: it votes, or is one of the metadata group's permanent learners.
-    var hasJoined: Bool { isVoter || isNamed && descriptor.hasChosenVoters(in: group) }
+    var hasJoined: Bool { isVoter || isInDescriptor && descriptor.hasPermanentLearners(in: group) }
     var isAlone: Bool { isVoter && raft.configuration.voters.count == 1 }
 
     /// Whether the group still has members that an operator has declared lost.
@@ -139,7 +139,7 @@ final class Replica {
 
     /// Whether a follower has been sent entries that it has not acknowledged as durable. If that acknowledgement was
     /// lost, an idle group sends nothing that would make the follower repeat it.
-    func owesSync(_ peer: NodeID) -> Bool {
+    func awaitsDurableAck(_ peer: NodeID) -> Bool {
         raft.progress(of: peer).map { !$0.isPaused && !$0.isProbing && $0.match.next < $0.next } ?? false
     }
     var unverified: UnverifiedLogRange { verification.unverified }
@@ -151,9 +151,9 @@ final class Replica {
     /// The durable entries that are not applied yet, as a list of at most one range.
     var unappliedRange: [ClosedRange<LogIndex>] { applied < locations.end ? [applied.next...locations.end] : [] }
     /// Whether the state machine needs no entry's body any more.
-    var refersToNothing: Bool { machine?.refersToNothing ?? false }
+    var hasNoLiveEntries: Bool { machine?.hasNoLiveEntries ?? false }
     /// On a leader, the lowest match index of the followers. On any other replica, the last index of its log.
-    var heldByFollowers: LogIndex {
+    var lowestFollowerMatch: LogIndex {
         guard isLeader else { return raft.lastIndex }
         return peers.reduce(raft.lastIndex) { min($0, match(of: $1)) }
     }

@@ -11,7 +11,7 @@ protocol ReplicaLifecycleHost: ShardContext {
     var barriers: DurabilityBarriers { get set }
     var topologyApplied: LogIndex { get }
     var isMetadataCurrent: Bool { get }
-    var founders: [GroupDescriptor.Member] { get }
+    var initialMembers: [GroupDescriptor.Member] { get }
     var readiness: ReplicaReadiness { get }
     var repair: EntryRepair { get }
     var lossRecovery: LossRecovery { get }
@@ -36,7 +36,7 @@ package final class ReplicaLifecycle {
     /// Groups that a committed command has removed from this data directory. Replaying their creation has no effect.
     private let removedGroups: Set<GroupID>
     /// Recovered groups whose creation record is damaged. They wait for the metadata to name their members.
-    private var undescribed: [GroupID: RecoveredGroup] = [:]
+    private var awaitingDescriptor: [GroupID: RecoveredGroup] = [:]
     /// Recovered groups of a kind that is not registered. A node with such groups must not start. Their logs are kept.
     package private(set) var unknownGroups: [UnknownGroupKind] = []
     package private(set) var recovery: RecoveryLedger
@@ -49,40 +49,43 @@ package final class ReplicaLifecycle {
         recovery = RecoveryLedger(recovered.groups.filter { shard.hosts($0.group) && !$0.isVolatile }, start: shard.now)
     }
 
-    var hasUndescribed: Bool { !undescribed.isEmpty }
+    var hasGroupsAwaitingDescriptor: Bool { !awaitingDescriptor.isEmpty }
 
     // MARK: Restoring
 
     /// Restores the replica of a group that the node log holds.
     func restore(_ recovered: RecoveredGroup) {
-        guard let created = recovered.created, let founding = try? GroupDescriptor(decoding: created) else {
-            undescribed[recovered.group] = recovered
+        guard let created = recovered.created, let initialDescriptor = try? GroupDescriptor(decoding: created) else {
+            awaitingDescriptor[recovered.group] = recovered
             return
         }
-        let kind = founding.kind(of: recovered.group)
+        let kind = initialDescriptor.kind(of: recovered.group)
         guard let stateType = shard.stateType(of: kind) else {
-            undescribed[recovered.group] = recovered
+            awaitingDescriptor[recovered.group] = recovered
             unknownGroups.append(UnknownGroupKind(group: recovered.group, kind: kind))
             return
         }
-        guard !founding.isVolatile else {
+        guard !initialDescriptor.isVolatile else {
             // A volatile group does not survive a restart, whether or not the local metadata shows its deletion yet.
             shard.barriers.add(.unneeded(recovered.retained + recovered.entries))
             shard.output.records.append(.groupRemoved(group: recovered.group, at: shard.topologyApplied))
             return
         }
-        let replica = makeReplica(recovered.group, founding, stateType, RestoredLog(recovered), recovered)
+        let replica = makeReplica(recovered.group, initialDescriptor, stateType, RestoredLog(recovered), recovered)
         shard.addReplica(replica)
         shard.campaigns.noteLeaderless(replica)
         writeRestored(replica)
-        if !shard.idle.restRestored(replica, among: recovery.groups.count) { shard.campaigns.scheduleFirst(replica) }
+        if !shard.idle.makeRestoredIdle(replica, among: recovery.groups.count) {
+            shard.campaigns.scheduleFirst(replica)
+        }
     }
 
     /// - Parameters:
     ///   - recovered: the state recovered from the node log; nil for a group that is new here.
     ///   - losses: the members of a new group that are already known to be lost.
     private func makeReplica(
-        _ group: GroupID, _ founding: GroupDescriptor, _ stateType: any GroupState.Type, _ restored: RestoredLog,
+        _ group: GroupID, _ initialDescriptor: GroupDescriptor, _ stateType: any GroupState.Type,
+        _ restored: RestoredLog,
         _ recovered: RecoveredGroup?,
         losses: [GroupDescriptor.Member] = []
     ) -> Replica {
@@ -112,15 +115,16 @@ package final class ReplicaLifecycle {
         // between. Clear the mark, unless the log after the snapshot is incomplete too.
         if unverified.through <= restored.snapshotIndex && restored.mayVote { unverified = .none }
         // An interrupted snapshot transfer can leave decreasing terms in the log, which then do not indicate damage.
-        let isInOrder = restored.mayVote || (unverified != .none && recovered?.mayVoteOnceWhole ?? false)
+        let isInOrder = restored.mayVote || (unverified != .none && recovered?.mayVoteAfterCatchUp ?? false)
         restored.mayVote = isInOrder && unverified.lostThrough == .zero
-        restored.isJoined = unverified == .none
+        restored.isLogVerified = unverified == .none
         let log = TermLog(restored)
         let configurations =
             metadata?.configurations(base: restored.snapshotIndex) { log.term(at: $0) } ?? []
         let threshold = shard.configuration.snapshotThreshold
         let replica = Replica(
-            group: group, founding: memberLists.share(founding), stateType: stateType, configurations: configurations,
+            group: group, initialDescriptor: memberLists.share(initialDescriptor), stateType: stateType,
+            configurations: configurations,
             losses: metadata?.losses ?? losses,
             node: shard.node, store: shard.store, restored: restored,
             locations: EntryLocations(
@@ -173,27 +177,28 @@ package final class ReplicaLifecycle {
     // MARK: Creating
 
     /// Creates a replica, with an empty log unless the disk held one. Its creation record is written first. If
-    /// `founding` lists this node with a different data directory, the replica is no member until a leader adds it.
-    func create(_ group: GroupID, _ founding: GroupDescriptor) {
-        guard shard.replicas[group] == nil, let stateType = shard.stateType(of: founding.kind(of: group)),
+    /// `initialDescriptor` lists this node with a different data directory, the replica is no member until a leader adds it.
+    func create(_ group: GroupID, _ initialDescriptor: GroupDescriptor) {
+        guard shard.replicas[group] == nil, let stateType = shard.stateType(of: initialDescriptor.kind(of: group)),
             !unknownGroups.contains(where: { $0.group == group })
         else { return }
-        let known = undescribed.removeValue(forKey: group)
+        let known = awaitingDescriptor.removeValue(forKey: group)
         // If the disk has lost records, this seemingly new replica may have voted before, so it must not vote now. A
         // non-durable group is exempt, because it never survives a restart.
-        let isNew = mayVote || founding.isVolatile
+        let isNew = mayVote || initialDescriptor.isVolatile
         let restored = known.map { RestoredLog($0) } ?? RestoredLog(mayVote: isNew, mayLead: isNew)
         // Some initial members may have been lost before the local metadata learned of this group.
-        let lost = Set(founding.members.filter { shard.lossRecovery.isLost($0.store, of: $0.node) }.map(\.node))
-        let losses = known?.configuration == nil ? founding.losses(of: lost) ?? [] : []
-        let replica = makeReplica(group, founding, stateType, restored, known, losses: losses)
+        let lost = Set(
+            initialDescriptor.members.filter { shard.lossRecovery.isLost($0.store, of: $0.node) }.map(\.node))
+        let losses = known?.configuration == nil ? initialDescriptor.losses(of: lost) ?? [] : []
+        let replica = makeReplica(group, initialDescriptor, stateType, restored, known, losses: losses)
         shard.addReplica(replica)
-        if !shard.isMetadataCurrent || known != nil { shard.readiness.noteMissed(replica) }
-        shard.write(.groupCreated(group: group, founding.encoded()), of: replica)
+        if !shard.isMetadataCurrent || known != nil { shard.readiness.markLagging(replica) }
+        shard.write(.groupCreated(group: group, initialDescriptor.encoded()), of: replica)
         shard.output.events.append(.replicaCreated(group))
         writeRestored(replica)
         if group == .topology && !replica.isVoter { shard.readiness.beginRejoining() }
-        if replica.isVoter && founding.preferredLeader == shard.node {
+        if replica.isVoter && initialDescriptor.preferredLeader == shard.node {
             shard.campaigns.campaignAtOnce(replica)
         } else {
             shard.campaigns.scheduleFirst(replica)
@@ -211,18 +216,18 @@ package final class ReplicaLifecycle {
         leave(record, at: shard.topology.lastApplied)
         guard let assigned = record.replica(on: shard.node), shard.replicas[record.group] == nil,
             // If the group's creation record on disk is damaged, wait for up-to-date metadata to supply its members.
-            undescribed[record.group] == nil || shard.isMetadataCurrent,
+            awaitingDescriptor[record.group] == nil || shard.isMetadataCurrent,
             // Startup replays old metadata, which lists replicas that have since been deleted.
             assigned.since > 0 || !removedGroups.contains(record.group),
             // At startup, create no replica until those on disk have been restored.
-            !shard.founders.isEmpty, let founding = founding(of: record)
+            !shard.initialMembers.isEmpty, let initialDescriptor = initialDescriptor(of: record)
         else { return }
-        create(record.group, founding)
+        create(record.group, initialDescriptor)
     }
 
     /// Returns the initial members of a queue's group, which are the same on every node. Returns nil for a
     /// non-replicated, transient queue that was declared before this node restarted.
-    private func founding(of record: QueueRecord) -> GroupDescriptor? {
+    private func initialDescriptor(of record: QueueRecord) -> GroupDescriptor? {
         switch record.placement {
         case .transient(_, let incarnation, _):
             guard incarnation == shard.incarnation else { return nil }
@@ -233,7 +238,8 @@ package final class ReplicaLifecycle {
             // If the metadata has no data directory for a node, use the one from the cluster's initial members.
             let members = nodes.compactMap { node -> GroupDescriptor.Member? in
                 let known = shard.topology.store(of: node, at: record.group)
-                guard let store = known ?? shard.founders.first(where: { $0.node == node })?.store, !store.isAwaited
+                guard let store = known ?? shard.initialMembers.first(where: { $0.node == node })?.store,
+                    !store.isAwaited
                 else { return nil }
                 return GroupDescriptor.Member(node: node, store: store)
             }
@@ -269,8 +275,8 @@ package final class ReplicaLifecycle {
         for group in shard.groups {
             if let record = shard.topology.queue(group: group) { leave(record, at: index) }
         }
-        for group in undescribed.keys.sorted() where shard.topology.isDeleted(group) {
-            if let log = undescribed.removeValue(forKey: group) {
+        for group in awaitingDescriptor.keys.sorted() where shard.topology.isDeleted(group) {
+            if let log = awaitingDescriptor.removeValue(forKey: group) {
                 shard.barriers.add(.unneeded(log.retained + log.entries))
             }
             shard.output.records.append(.groupRemoved(group: group, at: index))
@@ -282,7 +288,7 @@ package final class ReplicaLifecycle {
     /// Tells log compaction which of these entries are still needed. Flush the shard first, so that an entry is never
     /// dropped before the snapshot or truncation that made it obsolete is in the log.
     package func isLive(_ locations: [EntryLocation]) -> [Bool] {
-        locations.map { shard.replicas[$0.group]?.needs($0) ?? undescribed[$0.group]?.needs($0) ?? false }
+        locations.map { shard.replicas[$0.group]?.needs($0) ?? awaitingDescriptor[$0.group]?.needs($0) ?? false }
     }
 
     /// Switches to the durable copies that log compaction has made of entries, and releases the originals.
@@ -293,7 +299,8 @@ package final class ReplicaLifecycle {
             let from = relocation.from
             let to = relocation.to
             let isTaken =
-                shard.replicas[from.group]?.move(from, to: to) ?? undescribed[from.group]?.move(from, to: to) ?? false
+                shard.replicas[from.group]?.move(from, to: to) ?? awaitingDescriptor[from.group]?.move(from, to: to)
+                ?? false
             shard.release(isTaken ? from : to)
         }
     }

@@ -5,7 +5,7 @@ package import Primitives
 ///
 /// A leader's snapshot comes with the old entries that it refers to, and these are written among the replica's own.
 /// After a crash, recovery cannot tell whether the mix is a valid log. The replica therefore does not lead until it
-/// knows that the whole range is committed (`RestoredLog.isJoined`). If part of the log is lost, the replica also does
+/// knows that the whole range is committed (`RestoredLog.isLogVerified`). If part of the log is lost, the replica also does
 /// not vote until the range that it had acknowledged is committed locally.
 ///
 /// Startup does not read entries, so this record repeats the configuration entries. It is written before each such
@@ -20,7 +20,7 @@ package import Primitives
 ///   `unverified.transferredThrough`.
 /// - Version 4, written if there are `losses`: a u8 count, then for each u16 node, u64 high and u64 low half of the
 ///   store ID, and u8 role.
-/// - Version 5, written for the metadata group once all nodes support it: `histories`. `losses` may be empty.
+/// - Version 5, written for the metadata group once all nodes support it: `startHistories`. `losses` may be empty.
 /// - Version 6, written for the metadata group from its first forced recovery on: u8 `awaitsEpoch`, then `epoch`.
 package struct ReplicaMetadata: Hashable, Sendable {
     /// The members that a configuration entry sets.
@@ -61,7 +61,7 @@ package struct ReplicaMetadata: Hashable, Sendable {
     package var losses: [GroupDescriptor.Member] = []
 
     /// The list of each node's past starts, used to detect a data directory that was restored from a backup.
-    package var histories: StartHistories?
+    package var startHistories: StartHistories?
     package var epoch = ClusterEpoch.first
     /// Whether `warren recover` has ordered a forced recovery whose epoch has not started yet.
     package var awaitsEpoch = false
@@ -107,7 +107,7 @@ extension ReplicaMetadata {
     /// The lowest version that can hold this value, so that earlier releases can read the record if possible.
     private var lowestVersion: UInt8 {
         if awaitsEpoch || !epoch.isFirst { return Version.withEpoch }
-        if histories != nil { return Version.withStartHistories }
+        if startHistories != nil { return Version.withStartHistories }
         return losses.isEmpty ? Version.withLostRange : Version.withLosses
     }
 
@@ -136,7 +136,7 @@ extension ReplicaMetadata {
             writer.write(store: member.store)
             writer.write(member.role.rawValue)
         }
-        if version >= Version.withStartHistories { (histories ?? StartHistories()).encode(into: &writer) }
+        if version >= Version.withStartHistories { (startHistories ?? StartHistories()).encode(into: &writer) }
         guard version >= Version.withEpoch else { return writer.take() }
         writer.write(UInt8(awaitsEpoch ? 1 : 0))
         epoch.encode(into: &writer)
@@ -155,7 +155,7 @@ extension ReplicaMetadata {
                 version >= Version.withLostRange ? LogIndex(try reader.read()) : metadata.unverified.transferredThrough
             if version >= Version.withLosses { try metadata.decodeLosses(&reader) }
             if version == Version.withLosses && metadata.losses.isEmpty { throw .invalid("loss count") }
-            if version >= Version.withStartHistories { metadata.histories = try StartHistories(decoding: &reader) }
+            if version >= Version.withStartHistories { metadata.startHistories = try StartHistories(decoding: &reader) }
             if version >= Version.withEpoch {
                 metadata.awaitsEpoch = try reader.read(UInt8.self) == 1
                 metadata.epoch = try ClusterEpoch(decoding: &reader)

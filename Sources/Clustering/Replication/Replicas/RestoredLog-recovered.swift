@@ -28,7 +28,7 @@ extension RestoredLog {
 extension RecoveredGroup {
     /// Whether the replica may vote again once a leader has resent and committed the entries that its disk lost. A
     /// decreasing term in the recovered log does not prevent that.
-    var mayVoteOnceWhole: Bool {
+    var mayVoteAfterCatchUp: Bool {
         (mayVote || lostThrough > .zero) && (usableEntries.last?.term ?? snapshot?.term ?? .zero) <= term
     }
 

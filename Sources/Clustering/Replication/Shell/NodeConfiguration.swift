@@ -15,7 +15,7 @@ package struct NodeConfiguration: Sendable {
     package var secrets: [PeerSecret]
     /// Whether other nodes may have joined this one although it has no configured peers. If its data directory is
     /// empty, the node then waits for them to connect before it bootstraps a new cluster.
-    package var mayHaveJoiners = false
+    package var mayHaveUnlistedPeers = false
     /// The encryption of peer connections; nil for plain text.
     package var encryption: PeerEncryption?
     /// Whether the process exists only to run this node.

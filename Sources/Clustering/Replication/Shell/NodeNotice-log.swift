@@ -9,8 +9,8 @@ extension NodeNotice {
         case .error(let text): logger.error("\(text)")
         case .founding(let members):
             logger.info("bootstrapping the cluster", metadata: ["members": "\(members.map(\.node))"])
-        case .joining(let founders):
-            let verb = founders.contains { $0.node == shard.node } ? "rejoins" : "joins"
+        case .joining(let initialMembers):
+            let verb = initialMembers.contains { $0.node == shard.node } ? "rejoins" : "joins"
             logger.notice(
                 "this data directory is empty and the cluster already exists: the node \(verb) it",
                 metadata: ["directory": "\(configuration.directory)", "store": "\(shard.store)"])

@@ -10,7 +10,7 @@ extension ReplicationNode {
         for endpoint in endpoints where peerLinks?.endpoint(of: endpoint.node) != endpoint { peerLinks?.add(endpoint) }
     }
 
-    package func announce(_ report: StoreReport, cluster: ClusterID?) {
+    package func announce(_ report: DirectoryReport, cluster: ClusterID?) {
         peerLinks?.bootstrap = report.encoded()
         peerLinks?.cluster = cluster
     }

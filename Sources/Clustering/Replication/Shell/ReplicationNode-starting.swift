@@ -36,7 +36,7 @@ package enum NodeStartFailure: Error, CustomStringConvertible {
 }
 
 /// The timing and the result of opening a data directory.
-package struct StoreOpening: Sendable {
+package struct DirectoryOpening: Sendable {
     package let startedAt: WallTime
     package let duration: Interval
     package let incarnation: Incarnation
@@ -51,12 +51,12 @@ package struct StoreOpening: Sendable {
 }
 
 /// The state recovered from the data directory, to be passed to the node's event loop.
-package final class OpenedStore: Sendable {
+package final class OpenedDirectory: Sendable {
     let configuration: NodeConfiguration
     /// The log and its recovered state. Nil once the node has taken them, so that they can be freed.
     private let contents: Mutex<(NodeLog<FileDisk>, RecoveredStore)?>
-    let opening: StoreOpening
-    let directory: DirectoryFacts
+    let opening: DirectoryOpening
+    let directory: DirectoryInfo
 
     /// Opens the data directory and recovers the log. Logs the progress every second, and then the result. This call
     /// blocks, so it must not run on an event loop.
@@ -66,7 +66,7 @@ package final class OpenedStore: Sendable {
         self.configuration = configuration
         let startedAt = WallTime.now
         let began = Instant.now
-        var nextLine = began + OpenedStore.progressInterval
+        var nextLine = began + OpenedDirectory.progressInterval
         let log: NodeLog<FileDisk>
         let recovered: RecoveredStore
         do throws(LogStoreFailure) {
@@ -76,7 +76,7 @@ package final class OpenedStore: Sendable {
                 disk = try FileDisk(path: configuration.directory)
                 nextStart = try NextStart(on: disk)
                 // A node that starts afresh forgets its peers' log positions, or it might wrongly report a rollback.
-                if nextStart.setAside != nil { try KnownStores.remove(from: disk) }
+                if nextStart.setAside != nil { try PeerLogPositions.remove(from: disk) }
             } catch {
                 throw .disk(error)
             }
@@ -87,42 +87,42 @@ package final class OpenedStore: Sendable {
                     metadata: ["directory": "\(configuration.directory)/\(name)"])
             }
             var randomness = SystemRandomNumberGenerator()
-            if nextStart.acceptsOlderCopy { try OpenedStore.orderRecovery(on: disk) }
+            if nextStart.acceptsOlderCopy { try OpenedDirectory.orderRecovery(on: disk) }
             (log, recovered) = try NodeLog.open(
                 disk: disk, configuration: configuration.log,
                 firstIncarnation: max(
-                    OpenedStore.firstIncarnation(startedAt), nextStart.leastIncarnation ?? Incarnation(1)),
+                    OpenedDirectory.firstIncarnation(startedAt), nextStart.minimumIncarnation ?? Incarnation(1)),
                 randomness: &randomness
             ) { progress in
                 guard Instant.now >= nextLine else { return }
-                nextLine = .now + OpenedStore.progressInterval
-                logger.info("opening the data directory", metadata: OpenedStore.metadata(progress))
+                nextLine = .now + OpenedDirectory.progressInterval
+                logger.info("opening the data directory", metadata: OpenedDirectory.metadata(progress))
             }
             do throws(DiskFailure) { try NextStart().write(to: disk) } catch { throw .disk(error) }
             // Check whether the data directory was copied, as from a backup. One that was just emptied counts as new.
             let isCopy = nextStart.setAside == nil && (try? DirectoryStamp.isCopy(disk)) ?? false
-            directory = DirectoryFacts(on: disk, isCopy: isCopy, isTrusted: nextStart.isTrusted)
+            directory = DirectoryInfo(on: disk, isCopy: isCopy, isTrusted: nextStart.isTrusted)
             // Rewrite the file `stamp`, whose inode reveals a copied directory. On a full disk the old one stays valid.
             if !isCopy { try? DirectoryStamp.renew(on: disk) }
         } catch {
             throw .store(directory: configuration.directory, error)
         }
         contents = Mutex((log, recovered))
-        opening = StoreOpening(
+        opening = DirectoryOpening(
             startedAt: startedAt, duration: .now - began, incarnation: recovered.incarnation, report: recovered.report)
         logger.info(
-            "data directory opened", metadata: OpenedStore.metadata(opening, directory: configuration.directory))
+            "data directory opened", metadata: OpenedDirectory.metadata(opening, directory: configuration.directory))
     }
 
     /// Takes over the contents of an opened directory that no node uses yet, with a different configuration.
-    package init(_ other: OpenedStore, configuration: NodeConfiguration) {
+    package init(_ other: OpenedDirectory, configuration: NodeConfiguration) {
         self.configuration = configuration
         (opening, directory) = (other.opening, other.directory)
         contents = Mutex(other.takeContents())
     }
 
     /// The node that bootstrapped a single-node cluster on this directory; nil if none did.
-    package var loneFounder: NodeID? {
+    package var soleInitialMember: NodeID? {
         contents.withLock { contents in
             guard let (_, store) = contents,
                 let created = store.groups.first(where: { $0.group == .topology })?.created,
@@ -165,7 +165,7 @@ package final class OpenedStore: Sendable {
         ["segments": "\(progress.segments) of \(progress.of)", "bytes": "\(progress.bytesRead)"]
     }
 
-    private static func metadata(_ opening: StoreOpening, directory: String) -> Logger.Metadata {
+    private static func metadata(_ opening: DirectoryOpening, directory: String) -> Logger.Metadata {
         let report = opening.report
         return [
             "directory": "\(directory)", "incarnation": "\(opening.incarnation)", "segments": "\(report.segments)",
@@ -185,7 +185,7 @@ extension ReplicationNode {
     ///   - otherLoops: the node's other event loops, which are watched for stalls.
     ///   - workerLoops: one for each worker shard of the configured `ShardLayout`.
     package convenience init(
-        store: OpenedStore, services: [any MachineService.Type], eventLoop: any EventLoop,
+        store: OpenedDirectory, services: [any MachineService.Type], eventLoop: any EventLoop,
         otherLoops: [any EventLoop] = [], workerLoops: [any EventLoop] = [], logger: Logger
     ) {
         eventLoop.preconditionInEventLoop()
@@ -212,7 +212,7 @@ extension ReplicationNode {
     ///   `.otherNode` or `.unknownKind` if it cannot use the data directory.
     package func start() throws(NodeStartFailure) {
         guard !isLost else { throw .clusterUnknown(directory: configuration.directory) }
-        if let owner = shard.stores.nodeOfLocalStore, owner != configuration.node {
+        if let owner = shard.stores.localDirectoryOwner, owner != configuration.node {
             throw .otherNode(directory: configuration.directory, owner: owner, configured: configuration.node)
         }
         if let unknown = shard.workers.fromAll(\.lifecycle.unknownGroups).joined().first {
@@ -226,7 +226,7 @@ extension ReplicationNode {
         link.bindPort = configuration.bindPort
         link.features = configuration.shard.featureLevel.bits
         link.hasPrivateDescriptors = configuration.ownsProcess
-        link.found = shard.histories.found
+        link.found = shard.startHistories.found
         link.liveness = configuration.liveness
         link.encryption = configuration.encryption
         link.workers = workers.count
@@ -238,7 +238,7 @@ extension ReplicationNode {
                 diskAge: { writer.oldestUnfinishedSync(at: $0) }, digest: { digests.digest(for: $0) },
                 frame: { writer.lastFrame }, wall: { .now }),
             logger: logger)
-        links.bootstrap = StoreReport(members: shard.founders).encoded()
+        links.bootstrap = DirectoryReport(members: shard.initialMembers).encoded()
         links.delegate = driver.peers
         self.peerLinks = links
         link.limits.backedUpBytes = min(link.limits.backedUpBytes, configuration.shard.tickBytesLimit)

@@ -53,7 +53,7 @@ extension ReplicationNode {
         setNeedsFlush()
     }
 
-    /// Stops the timers and worker shards and closes the peer links. `storeCloser` may be run once this has completed.
+    /// Stops the timers and worker shards and closes the peer links. `logCloser` may be run once this has completed.
     package func stop() -> EventLoopFuture<Void> {
         driver.stop()
         stopTimers()
@@ -64,7 +64,7 @@ extension ReplicationNode {
     }
 
     /// A closure that closes the log and records a clean shutdown. It blocks; run it off the event loop after `stop`.
-    package var storeCloser: @Sendable () -> Void {
+    package var logCloser: @Sendable () -> Void {
         { [io] in
             io.snapshotThread.shutdownGracefully { _ in }
             io.reader.shutdown()

@@ -16,7 +16,7 @@ package final class ReplicationNode {
     package let shard: Shard
     /// Set once, by the initializer.
     package private(set) var driver: NodeDriver!
-    package let opening: StoreOpening
+    package let opening: DirectoryOpening
     /// The event loop on which all methods must be called.
     package let eventLoop: any EventLoop
     /// The node's other event loops. A stall of any of them is reported to the peers.
@@ -41,7 +41,7 @@ package final class ReplicationNode {
     private var hasLoggedJoiners = false
     /// Leadership changes of queues that have not been logged yet.
     var leaderships = LeadershipSummary()
-    /// The last write of `KnownStores`, which a stop waits for.
+    /// The last write of `PeerLogPositions`, which a stop waits for.
     private(set) var lastSave: EventLoopFuture<Void>?
     private var isRestarting = false
     private var majorities = MajorityWatch()
@@ -50,8 +50,8 @@ package final class ReplicationNode {
     private var ticker: RepeatedTask?
 
     init(
-        configuration: NodeConfiguration, opening: StoreOpening,
-        directory: DirectoryFacts, recovered: RecoveredStore,
+        configuration: NodeConfiguration, opening: DirectoryOpening,
+        directory: DirectoryInfo, recovered: RecoveredStore,
         disk: FileDisk, io: ShardIO, services: [any MachineService.Type],
         eventLoop: any EventLoop, otherLoops: [any EventLoop], workerLoops: [any EventLoop], logger: Logger
     ) {
@@ -67,7 +67,7 @@ package final class ReplicationNode {
         self.shard = Shard(
             node: configuration.node, peers: configuration.peers.map(\.node), recovered: recovered,
             configuration: configuration.shard, services: services, seed: .random(in: .min ... .max), now: .now)
-        isLost = shard.founders.isEmpty && !recovered.isFresh
+        isLost = shard.initialMembers.isEmpty && !recovered.isFresh
         precondition(workerLoops.count == shard.layout.workers)
         let unsafe = UncheckedReference(self)
         shard.workers.start(recovered) { worker in
@@ -77,7 +77,8 @@ package final class ReplicationNode {
             workers.append(thread)
             return thread
         }
-        driver = NodeDriver(shard, directory: directory, mayHaveJoiners: configuration.mayHaveJoiners, shell: self)
+        driver = NodeDriver(
+            shard, directory: directory, mayHaveUnlistedPeers: configuration.mayHaveUnlistedPeers, shell: self)
     }
 
     package func setNeedsFlush() { driver.setNeedsFlush() }
@@ -121,7 +122,7 @@ package final class ReplicationNode {
 
     private func ticked() {
         driver.ticked()
-        if configuration.mayHaveJoiners { watchJoiners() }
+        if configuration.mayHaveUnlistedPeers { watchJoiners() }
         if !hasLoggedWaiting, let formation = driver.peers.formation,
             Instant.now - startedAt >= ReplicationNode.formationNoticeDelay
         {
@@ -222,10 +223,10 @@ extension ReplicationNode: NodeShell {
         }
     }
 
-    package func save(_ knownStores: [StoreID: ProcessFrame]) {
+    package func save(_ peerLogPositions: [StoreID: ProcessFrame]) {
         lastSave = io.snapshotThread.runIfActive(eventLoop: eventLoop) { [disk, logger] in
             do throws(DiskFailure) {
-                try KnownStores.write(knownStores, to: disk)
+                try PeerLogPositions.write(peerLogPositions, to: disk)
             } catch {
                 logger.warning("cannot save the peers' log positions: \(error)")
             }
@@ -246,7 +247,7 @@ extension ReplicationNode: NodeShell {
             restart("the peers have seen a later start of this node, so its clock is or was behind") {
                 nextStart, disk throws(DiskFailure) in
                 var randomness = SystemRandomNumberGenerator()
-                nextStart.leastIncarnation = known.overtaken(using: &randomness)
+                nextStart.minimumIncarnation = known.randomSuccessor(using: &randomness)
                 try nextStart.write(to: disk)
             }
         case .refused(let reason): onFailure(reason)

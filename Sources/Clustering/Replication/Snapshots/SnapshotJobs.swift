@@ -10,9 +10,9 @@ protocol SnapshotJobsHost: ShardContext {
 enum SnapshotPurpose {
     /// The replica is taking its own snapshot at this index.
     case own(LogIndex)
-    case offer(SnapshotName)
+    case offer(SnapshotID)
     /// A leader's snapshot that has arrived completely.
-    case install(SnapshotName, from: NodeID, leaderTerm: Term)
+    case install(SnapshotID, from: NodeID, leaderTerm: Term)
 }
 
 /// Encodes and decodes the states of snapshots: small ones at once, large ones through `ShardOutput.snapshotWork`.

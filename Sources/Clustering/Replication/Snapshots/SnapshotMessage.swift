@@ -12,16 +12,16 @@ package enum SnapshotMessage: Sendable {
     case offer(SnapshotOffer)
     /// The follower requests the next part: first the old entries above `after` that the snapshot refers to, then the
     /// state from `offset` on. u64 after, u64 offset.
-    case request(SnapshotName, after: LogIndex, offset: Int)
+    case request(SnapshotID, after: LogIndex, offset: Int)
     /// The leader sends old log entries that the snapshot refers to, above `after` and up to `through`. u64 after, u64
     /// through, then the encoded entries.
-    case entries(SnapshotName, after: LogIndex, through: LogIndex, [Entry])
+    case entries(SnapshotID, after: LogIndex, through: LogIndex, [Entry])
     /// The leader sends a chunk of the snapshot's state that starts at `offset`. u64 offset, then the bytes.
-    case chunk(SnapshotName, offset: Int, Bytes)
+    case chunk(SnapshotID, offset: Int, Bytes)
 }
 
 /// Identifies a snapshot by the index and term of the last entry that it covers.
-package struct SnapshotName: Hashable, Sendable {
+package struct SnapshotID: Hashable, Sendable {
     package var index: LogIndex
     package var term: Term
 
@@ -32,7 +32,7 @@ package struct SnapshotName: Hashable, Sendable {
 }
 
 package struct SnapshotOffer: Hashable, Sendable {
-    package var name: SnapshotName
+    package var name: SnapshotID
     package var leaderTerm: Term
     /// The size of the compressed state.
     package var byteCount: Int
@@ -42,7 +42,7 @@ package struct SnapshotOffer: Hashable, Sendable {
     package var configuration: GroupConfiguration?
 
     package init(
-        name: SnapshotName, leaderTerm: Term, byteCount: Int, live: [ClosedRange<LogIndex>],
+        name: SnapshotID, leaderTerm: Term, byteCount: Int, live: [ClosedRange<LogIndex>],
         configuration: GroupConfiguration? = nil
     ) {
         self.name = name
@@ -94,7 +94,7 @@ extension SnapshotMessage {
         }
     }
 
-    private static func head(_ kind: Kind, _ name: SnapshotName, into writer: inout ByteWriter) {
+    private static func head(_ kind: Kind, _ name: SnapshotID, into writer: inout ByteWriter) {
         writer.write(kind.rawValue)
         writer.write(name.index.rawValue)
         writer.write(name.term.rawValue)
@@ -105,7 +105,7 @@ extension SnapshotMessage {
         let (message, offset) = try content.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
             guard let kind = Kind(rawValue: try reader.read()) else { throw .invalid("snapshot message kind") }
-            let name = SnapshotName(index: LogIndex(try reader.read()), term: Term(try reader.read()))
+            let name = SnapshotID(index: LogIndex(try reader.read()), term: Term(try reader.read()))
             let message = try SnapshotMessage(kind, name, decoding: &reader)
             return (message, reader.offset)
         }
@@ -121,7 +121,7 @@ extension SnapshotMessage {
         }
     }
 
-    private init(_ kind: Kind, _ name: SnapshotName, decoding reader: inout ByteReader) throws(DecodingFailure) {
+    private init(_ kind: Kind, _ name: SnapshotID, decoding reader: inout ByteReader) throws(DecodingFailure) {
         switch kind {
         case .offer:
             let term = Term(try reader.read())

@@ -9,7 +9,7 @@ protocol SnapshotReceiverHost: ShardContext {
     var snapshotJobs: SnapshotJobs { get }
     var repair: EntryRepair { get }
     var logVerifier: LogVerifier { get }
-    var histories: StartHistoryExchange { get }
+    var startHistories: StartHistoryExchange { get }
     var campaigns: CampaignScheduler { get }
 
     func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
@@ -50,11 +50,11 @@ struct SnapshotReception {
     }
 
     /// Describes the installation in progress, if any, for the replica's stored metadata (`ReplicaMetadata`).
-    func pendingInstallation(founding: GroupDescriptor) -> ReplicaMetadata.Installation? {
+    func pendingInstallation(initialDescriptor: GroupDescriptor) -> ReplicaMetadata.Installation? {
         guard let snapshot, snapshot.install != nil else { return nil }
         return ReplicaMetadata.Installation(
             snapshot: snapshot.name.index, index: snapshot.configuration?.index ?? .zero,
-            descriptor: snapshot.configuration?.descriptor ?? founding)
+            descriptor: snapshot.configuration?.descriptor ?? initialDescriptor)
     }
 }
 
@@ -75,7 +75,7 @@ final class SnapshotReceiver {
         var isFromLeader = false
         shard.step(replica) { isFromLeader = $0.receiveSnapshotOffer(term: offer.leaderTerm, from: node, into: &$1) }
         guard isFromLeader, replica.reception.snapshot?.isOpen ?? true else { return }
-        if shard.histories.needsRecord { shard.histories.recordBeforeEntries(isNewTerm: true) }
+        if shard.startHistories.needsRecord { shard.startHistories.recordBeforeEntries(isNewTerm: true) }
         guard offer.name.index > replica.raft.commit || replica.isStuck(before: offer.name.index) else {
             shard.step(replica) {
                 $0.installSnapshot(
@@ -124,7 +124,7 @@ final class SnapshotReceiver {
     }
 
     func receiveEntries(
-        _ entries: [Entry], _ name: SnapshotName, after: LogIndex, through: LogIndex, _ replica: Replica,
+        _ entries: [Entry], _ name: SnapshotID, after: LogIndex, through: LogIndex, _ replica: Replica,
         from node: NodeID
     ) {
         guard let incoming = replica.reception.snapshot, incoming.name == name, incoming.isOpen,
@@ -172,7 +172,7 @@ final class SnapshotReceiver {
     }
 
     func receiveChunk(
-        _ bytes: Bytes, _ name: SnapshotName, offset: Int, _ replica: Replica, from node: NodeID
+        _ bytes: Bytes, _ name: SnapshotID, offset: Int, _ replica: Replica, from node: NodeID
     ) {
         guard let incoming = replica.reception.snapshot, incoming.name == name, incoming.isOpen,
             incoming.through == name.index, offset == incoming.stateCount, !bytes.isEmpty,
@@ -186,7 +186,7 @@ final class SnapshotReceiver {
         }
     }
 
-    private func decode(_ replica: Replica, _ name: SnapshotName, from node: NodeID) {
+    private func decode(_ replica: Replica, _ name: SnapshotID, from node: NodeID) {
         guard let state = replica.reception.snapshot?.state else { return }
         replica.reception.snapshot?.isDecoding = true
         shard.snapshotJobs.start(
@@ -195,7 +195,7 @@ final class SnapshotReceiver {
     }
 
     /// Abandons a snapshot transfer whose state cannot be decoded.
-    func refuse(_ name: SnapshotName, _ replica: Replica, from node: NodeID, reason: String) {
+    func refuse(_ name: SnapshotID, _ replica: Replica, from node: NodeID, reason: String) {
         guard let incoming = replica.reception.snapshot, incoming.name == name, incoming.isDecoding else { return }
         shard.output.events.append(.snapshotRefused(replica.group, from: node, reason))
         abandon(replica)
@@ -221,9 +221,9 @@ final class SnapshotReceiver {
 
     /// Installs a decoded snapshot once the state machine's service has fetched the files that it refers to.
     func prepareToInstall(
-        _ state: any GroupState, _ name: SnapshotName, _ replica: Replica, from node: NodeID, leaderTerm: Term
+        _ state: any GroupState, _ name: SnapshotID, _ replica: Replica, from node: NodeID, leaderTerm: Term
     ) {
-        guard let service = shard.service(for: replica.founding.kind) else {
+        guard let service = shard.service(for: replica.initialDescriptor.kind) else {
             return install(state, name, replica, from: node, leaderTerm: leaderTerm)
         }
         service.prepareToInstall(state, in: replica.group) { [weak self, weak replica] isReady in
@@ -238,7 +238,7 @@ final class SnapshotReceiver {
 
     /// Writes the records of a complete and decoded snapshot. The last of them makes it current.
     private func install(
-        _ state: any GroupState, _ name: SnapshotName, _ replica: Replica, from node: NodeID, leaderTerm: Term
+        _ state: any GroupState, _ name: SnapshotID, _ replica: Replica, from node: NodeID, leaderTerm: Term
     ) {
         guard var incoming = replica.reception.snapshot, incoming.name == name, incoming.isDecoding else { return }
         // The received snapshot is obsolete if the local log was compacted up to its index during the transfer.
@@ -308,7 +308,7 @@ final class SnapshotReceiver {
         }
         let indexed = IndexedConfiguration(
             index: incoming.configuration?.index ?? .zero,
-            configuration: replica.configuration(of: incoming.configuration?.descriptor ?? replica.founding))
+            configuration: replica.configuration(of: incoming.configuration?.descriptor ?? replica.initialDescriptor))
         shard.step(replica) {
             $0.installSnapshot(
                 index: name.index, term: name.term, configuration: indexed, leaderTerm: install.leaderTerm,
@@ -321,7 +321,7 @@ final class SnapshotReceiver {
     }
 
     /// Handles a received snapshot that is on disk but that Raft ignored. Installs it only if the replica is stuck.
-    private func settleInstall(of name: SnapshotName, _ replica: Replica) {
+    private func settleInstall(of name: SnapshotID, _ replica: Replica) {
         guard replica.reception.snapshot?.name == name else { return }
         if replica.isStuck(before: name.index), name.index > replica.locations.base {
             // Disk damage keeps the replica from applying its own log, so its state machine needs the snapshot.

@@ -8,7 +8,7 @@ protocol SnapshotSenderHost: ShardContext {
     var entryLoader: EntryLoader { get }
     var catchUps: CatchUpScheduler { get }
 
-    func follows(_ peer: NodeID, _ replica: Replica) -> Bool
+    func replicatesTo(_ peer: NodeID, _ replica: Replica) -> Bool
 }
 
 struct SnapshotTransmission {
@@ -47,14 +47,14 @@ final class SnapshotSender {
     /// Offers a snapshot to a follower. A new leader does so before it has committed anything, because it may need that
     /// follower to commit.
     func offer(_ replica: Replica, to node: NodeID) {
-        guard replica.isLeader, shard.follows(node, replica) else { return }
+        guard replica.isLeader, shard.replicatesTo(node, replica) else { return }
         if !isSending(replica) {
             // The snapshot is taken at the applied index, which must be durable and not before the start of the log.
             guard replica.applied < replica.locations.end, replica.applied >= replica.locations.base,
                 let term = replica.raft.term(at: replica.applied), let state = replica.machine?.state
             else { return }
             invariant(replica.applied <= replica.applicableIndex, "a leader offers only committed state")
-            let name = SnapshotName(index: replica.applied, term: term)
+            let name = SnapshotID(index: replica.applied, term: term)
             replica.leadership?.transmission.snapshot = OutgoingSnapshot(
                 name: name, live: state.liveIndices, configuration: offeredConfiguration(of: replica, at: name.index),
                 lastProgress: shard.now)
@@ -79,7 +79,7 @@ final class SnapshotSender {
     }
 
     /// Sends the offer to the followers that waited for the state to be encoded.
-    func stateEncoded(_ replica: Replica, _ name: SnapshotName, _ state: Bytes?) {
+    func stateEncoded(_ replica: Replica, _ name: SnapshotID, _ state: Bytes?) {
         guard let outgoing = replica.leadership?.transmission.snapshot, outgoing.name == name, outgoing.state == nil
         else { return }
         guard let state else {
@@ -94,7 +94,7 @@ final class SnapshotSender {
 
     /// Queues a follower's request for a part of the snapshot, subject to flow control (`CatchUpWindow`).
     func partRequested(
-        _ replica: Replica, _ name: SnapshotName, after: LogIndex, offset: Int, to node: NodeID
+        _ replica: Replica, _ name: SnapshotID, after: LogIndex, offset: Int, to node: NodeID
     ) {
         guard replica.isLeader, isSending(replica), let outgoing = replica.leadership?.transmission.snapshot,
             outgoing.name == name, outgoing.state != nil

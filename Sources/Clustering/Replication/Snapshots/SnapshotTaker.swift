@@ -142,13 +142,13 @@ final class SnapshotTaker {
             replica.snapshots.writing?.heldState = state
             return shard.stayActive(replica)
         }
-        write(state, at: SnapshotName(index: index, term: snapshot.term), live: snapshot.live, of: replica)
+        write(state, at: SnapshotID(index: index, term: snapshot.term), live: snapshot.live, of: replica)
         shard.barriers.add(.snapshot(replica.group))
     }
 
     /// Writes the chunks of a snapshot and the record that makes it current in one submission, so that a crash leaves
     /// both or neither.
-    func write(_ state: Bytes, at name: SnapshotName, live: [ClosedRange<LogIndex>], of replica: Replica) {
+    func write(_ state: Bytes, at name: SnapshotID, live: [ClosedRange<LogIndex>], of replica: Replica) {
         invariant(name.index >= replica.locations.base, "a snapshot never replaces a newer one")
         let mark = SnapshotMark(
             group: replica.group, index: name.index, term: name.term, byteCount: state.count, live: live,

@@ -4,7 +4,7 @@ import Raft
 
 /// A snapshot that a leader is sending. It stays in memory as long as a follower requests parts.
 struct OutgoingSnapshot {
-    let name: SnapshotName
+    let name: SnapshotID
     /// The state, compressed; nil while it is being encoded.
     var state: Bytes?
     let live: [ClosedRange<LogIndex>]
@@ -34,7 +34,7 @@ struct OutgoingSnapshot {
     static let timeout = Interval.seconds(5)
 
     init(
-        name: SnapshotName, live: [ClosedRange<LogIndex>], configuration: GroupConfiguration?,
+        name: SnapshotID, live: [ClosedRange<LogIndex>], configuration: GroupConfiguration?,
         lastProgress: Instant
     ) {
         self.name = name
@@ -70,7 +70,7 @@ struct OutgoingSnapshot {
 }
 
 package struct IncomingSnapshot {
-    let name: SnapshotName
+    let name: SnapshotID
     let byteCount: Int
     let live: [ClosedRange<LogIndex>]
     /// The configuration at the snapshot's index; nil if it is the group's initial configuration.

@@ -9,11 +9,11 @@ extension Shard {
         for peer in peerNodes where !new.peers.contains(where: { $0.node == peer }) { removePeer(peer) }
         for peer in new.peers {
             addPeer(peer.node)
-            peers[peer.node]?.historyCheck = peer.history
-            peers[peer.node]?.isForeign = peer.isForeign
+            peers[peer.node]?.startHistoryCheck = peer.history
+            peers[peer.node]?.isRetiredDirectory = peer.isRetiredDirectory
             peers[peer.node]?.isDistrusted = peer.isDistrusted
         }
-        if old.founders.isEmpty && !new.founders.isEmpty { hostQueuesOfMetadata() }
+        if old.initialMembers.isEmpty && !new.initialMembers.isEmpty { reconcileReplicas() }
         if old.epoch != new.epoch { lossRecovery.enter(new.epoch) }
         if old.trust != new.trust { trustKeeper.follow(from: old.trust) }
         guard !old.trust.mayReplicate && new.trust.mayReplicate || old.epoch != new.epoch else { return }

@@ -52,7 +52,7 @@ enum WorkerInput: Sendable {
     /// A message that arrived on the main connection, and has passed the main shard's checks of its sender.
     case message(PeerMessageKind, Bytes, group: GroupID, from: NodeID)
     /// The worker may release its held output: the main shard has written or sent the lists of past node starts.
-    case historiesDone(UInt64)
+    case startHistoriesDone(UInt64)
     case isLive([EntryLocation], requestID: UInt64)
     case relocated([Relocation])
     case scrubbed(ScrubReport)
@@ -64,7 +64,7 @@ enum WorkerRequest: Sendable {
     case propose(TopologyCommand)
     /// Asks the main shard to write or send the lists of past node starts, which expose a disk restored from a backup.
     /// The worker holds back its entries and messages until that is done.
-    case histories(StartHistoryNeeds, id: UInt64)
+    case startHistories(StartHistoryNeeds, id: UInt64)
     /// A peer lacks entries that it acknowledged earlier, so its data directory was rolled back.
     case forgot(PeerIdentity)
     /// An election waits for the peers to report where their logs end.
@@ -105,19 +105,19 @@ package struct WorkerReport: Sendable {
 struct MainShardState: Equatable, Sendable {
     struct Peer: Equatable, Sendable {
         let node: NodeID
-        let history: PeerState.HistoryCheck
-        let isForeign: Bool
+        let history: PeerState.StartHistoryCheck
+        let isRetiredDirectory: Bool
         let isDistrusted: Bool
 
         init(_ node: NodeID, _ state: PeerState) {
             self.node = node
-            history = state.historyCheck
-            isForeign = state.isForeign
+            history = state.startHistoryCheck
+            isRetiredDirectory = state.isRetiredDirectory
             isDistrusted = state.isDistrusted
         }
     }
 
-    var founders: [GroupDescriptor.Member] = []
+    var initialMembers: [GroupDescriptor.Member] = []
     var peers: [Peer] = []
     var trust = DirectoryTrust()
     var epoch = ClusterEpoch.first
@@ -127,9 +127,9 @@ struct MainShardState: Equatable, Sendable {
     init() {}
 
     init(of main: Shard) {
-        founders = main.founders
+        initialMembers = main.initialMembers
         peers = main.peerNodes.compactMap { node in main.peers[node].map { Peer(node, $0) } }
         (trust, epoch) = (main.trust, main.epoch)
-        hasUnrecordedStarts = main.histories.hasUnrecordedStarts
+        hasUnrecordedStarts = main.startHistories.hasUnrecordedStarts
     }
 }

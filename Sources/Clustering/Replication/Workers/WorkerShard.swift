@@ -88,7 +88,7 @@ package final class WorkerShard {
             } catch {
                 refuse(peer, error)
             }
-        case .historiesDone(let id):
+        case .startHistoriesDone(let id):
             invariant(id > lastDone && id <= lastAsked, "the main shard answers a worker's requests in order")
             lastDone = id
         case .isLive(let locations, let requestID):
@@ -114,7 +114,7 @@ package final class WorkerShard {
     /// Opens the connections that an election would need. A small cluster opens all of them.
     private func connectGroupMembers() {
         reviewedMembers = shard.peers.groupMembers.count
-        for peer in shard.peerNodes where !shard.peers.areMany || shard.peers.groupMembers.contains(peer) {
+        for peer in shard.peerNodes where !shard.peers.isLargeCluster || shard.peers.groupMembers.contains(peer) {
             openConnection(to: peer)
         }
     }
@@ -215,10 +215,10 @@ package final class WorkerShard {
         for (peer, payload) in tick.payloads {
             if let number = peerLinks[peer]?.number { next.payloads.append((peer, number, payload)) }
         }
-        if let needs = shard.histories.takeNeeds() {
+        if let needs = shard.startHistories.takeNeeds() {
             lastAsked += 1
             next.awaits = lastAsked
-            shard.requests.append(.histories(needs, id: lastAsked))
+            shard.requests.append(.startHistories(needs, id: lastAsked))
         }
         if !next.work.isEmpty || !next.payloads.isEmpty || !next.answers.isEmpty || next.awaits > 0 {
             held.append(next)

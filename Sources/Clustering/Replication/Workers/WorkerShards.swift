@@ -258,10 +258,10 @@ package final class WorkerShards {
     private func handle(_ request: WorkerRequest, of worker: Int, frame: UInt64, _ effects: inout WorkerEffects) {
         switch request {
         case .propose(let command): _ = shard.metadataProposer.propose(command)
-        case .histories(let needs, let id):
-            shard.histories.noteDurable(frame: frame)
-            shard.histories.meet(needs)
-            enqueue(.historiesDone(id), to: worker)
+        case .startHistories(let needs, let id):
+            shard.startHistories.noteDurable(frame: frame)
+            shard.startHistories.meet(needs)
+            enqueue(.startHistoriesDone(id), to: worker)
         case .forgot(let process): shard.rollbacks.lostWrites(process)
         case .logEnds: shard.lossRecovery.askForLogEnds()
         case .note(let event, let time): shard.reports.journal.note(event, at: time)

@@ -44,7 +44,7 @@ package struct MQTTStoreMachine: Sendable {
     /// tree nodes are counted separately, because they take far more space in memory than in a snapshot.
     package var freeBytes: Int {
         rules.capacity - approximateSnapshotSize - 128 * (queues.index.nodeCount + retained.nodeCount)
-            + min(queues.sessions.connectionSize, rules.connectionShare)
+            + min(queues.sessions.connectionSize, rules.connectionQuota)
     }
 
     // MARK: Entries
@@ -217,7 +217,7 @@ package struct MQTTStoreMachine: Sendable {
     private func hasCapacity(for request: SessionRequest, isReturning: Bool) -> Bool {
         // Always admit a returning client, because only consumers can drain a full store.
         if isReturning && request.will == nil { return true }
-        if (isReturning || request.expiry == 0) && queues.sessions.connectionSize < rules.connectionShare {
+        if (isReturning || request.expiry == 0) && queues.sessions.connectionSize < rules.connectionQuota {
             // A published will leaves `connectionQuota`, but stays in the store while its queue is unavailable.
             let published = pendingWills.count * (8 + StoredMessage.snapshotSize + PendingWills.snapshotSize)
             if published < rules.willReserve { return true }

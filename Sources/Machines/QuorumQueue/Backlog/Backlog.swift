@@ -14,7 +14,7 @@ package struct Backlog: Sendable {
 
     package var reservedCount: Int { reserved.count }
     /// Whether any message has inherited a replaced job's place, so that delivery order differs from log order.
-    package var hasHeirs: Bool { !ready.places.isEmpty }
+    package var hasInheritedPlaces: Bool { !ready.places.isEmpty }
 
     /// The place in the delivery order that a message has inherited from the job that it replaced, if any.
     package func place(of id: MessageID) -> MessageID? {
@@ -23,7 +23,7 @@ package struct Backlog: Sendable {
 
     /// Whether any message has annotations or an inherited place, which `forget` must drop when it is settled.
     @inline(__always)
-    package var hasNotes: Bool { !annotations.isEmpty || !ready.places.isEmpty }
+    package var hasAnnotationsOrPlaces: Bool { !annotations.isEmpty || !ready.places.isEmpty }
 
     /// Drops all records of messages that have left the queue.
     mutating func forget(_ run: MessageRun) {
@@ -125,7 +125,7 @@ package struct Backlog: Sendable {
         let count = ready.count + delayed.count
         let (reservations, returned, waiting) = (reserved, ready.returned, delayed)
         jobs.freeAll { reservations[$0] != nil }
-        if hasNotes {
+        if hasAnnotationsOrPlaces {
             returned.forEach { forget($0) }
             waiting.forEach { forget($0) }
             let grouped = ready.hasGroups ? ready.groups.returned : IndexedRuns()
@@ -138,7 +138,7 @@ package struct Backlog: Sendable {
     }
 
     mutating func purgeDeadLetters() {
-        while hasNotes || ready.hasGroups, var run = deadLetters.popFirst(limit: .max) {
+        while hasAnnotationsOrPlaces || ready.hasGroups, var run = deadLetters.popFirst(limit: .max) {
             ready.unpark(&run)
             forget(run)
         }

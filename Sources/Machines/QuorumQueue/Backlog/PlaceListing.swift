@@ -13,7 +13,7 @@ public struct PlaceListing: Sendable {
     /// - Parameter end: The highest ID to list. Newer messages are omitted, even if they inherited an earlier place.
     public init(_ status: MessageStatus, of machine: QueueMachine, after start: MessageID, end: MessageID, limit: Int) {
         let places = machine.backlog.ready.places
-        var replacements: [InheritedPlaces.Heir] = []
+        var replacements: [InheritedPlaces.Replacement] = []
         places.byPlace.scan(from: places.byPlace.search { $0.place > Position(start) }) {
             replacements.append($0)
             return replacements.count < limit

@@ -19,7 +19,7 @@ struct ReadySet: Sendable {
     private(set) var returned = IndexedRuns()
     var places = InheritedPlaces()
     /// The never-delivered messages of the default priority.
-    private(set) var usual = FreshRuns()
+    private(set) var defaultLevel = FreshRuns()
     /// The never-delivered messages of each non-default priority that has any, highest first.
     private(set) var others: [Level] = []
     /// The number of messages in `others` and `groups`.
@@ -34,7 +34,7 @@ struct ReadySet: Sendable {
     /// version 3, it goes ahead of all never-delivered messages of that priority.
     var delayedWait = false
 
-    var count: Int { returned.count + usual.count + otherCount }
+    var count: Int { returned.count + defaultLevel.count + otherCount }
     var isEmpty: Bool { count == 0 }
 
     private mutating func adjustTotals(_ state: MessageState, _ change: Int) {
@@ -54,7 +54,9 @@ struct ReadySet: Sendable {
             }
             adjustTotals(state, count)
         }
-        guard priority != ReadySet.defaultPriority else { return usual.append(first, count: count, state: state) }
+        guard priority != ReadySet.defaultPriority else {
+            return defaultLevel.append(first, count: count, state: state)
+        }
         otherCount += count
         others[level(of: priority)].fresh.append(first, count: count, state: state)
     }
@@ -62,7 +64,7 @@ struct ReadySet: Sendable {
     /// Saves memory in a long backlog by replacing the lengths of a priority's newest messages with their mean.
     mutating func averageLengths(of priority: UInt8) {
         if priority == ReadySet.defaultPriority {
-            bytes &+= usual.averageLengths()
+            bytes &+= defaultLevel.averageLengths()
         } else if let index = others.firstIndex(where: { $0.priority == priority }) {
             bytes &+= others[index].fresh.averageLengths()
         }
@@ -107,7 +109,7 @@ struct ReadySet: Sendable {
     /// Returns the single message at a position, and prepares it for `remove`.
     mutating func find(_ position: Position) -> MessageRun? {
         if let item = returned.message(at: position) { return item.run }
-        if let state = usual.find(position) { return MessageRun(first: position, count: 1, state: state) }
+        if let state = defaultLevel.find(position) { return MessageRun(first: position, count: 1, state: state) }
         for index in others.indices {
             guard var state = others[index].fresh.find(position) else { continue }
             state.priority = others[index].priority
@@ -120,7 +122,7 @@ struct ReadySet: Sendable {
     mutating func remove(_ message: MessageRun) {
         adjustTotals(message.state, -1)
         if returned.message(at: message.first) != nil { return returned.remove(message) }
-        if usual.spans.state(at: message.first) != nil { return usual.remove(message) }
+        if defaultLevel.spans.state(at: message.first) != nil { return defaultLevel.remove(message) }
         otherCount -= 1
         guard message.state.group == 0 else { return groups.remove(message) }
         let index = level(of: message.state.priority)
@@ -138,7 +140,7 @@ struct ReadySet: Sendable {
     /// Whether the next message to deliver is a requeued or formerly delayed one.
     private var isReturnedDue: Bool {
         guard let run = returned.first else { return false }
-        return precedes(run, usual, ReadySet.defaultPriority)
+        return precedes(run, defaultLevel, ReadySet.defaultPriority)
             && others.first.map { precedes(run, $0.fresh, $0.priority) } ?? true
     }
 
@@ -148,8 +150,8 @@ struct ReadySet: Sendable {
     }
 
     private mutating func popFresh(limit: Int) -> MessageRun? {
-        guard let highest = others.first, usual.count == 0 || highest.priority > ReadySet.defaultPriority else {
-            return usual.popFirst(limit: limit)
+        guard let highest = others.first, defaultLevel.count == 0 || highest.priority > ReadySet.defaultPriority else {
+            return defaultLevel.popFirst(limit: limit)
         }
         return popOther(at: 0, limit: limit)
     }
@@ -169,8 +171,8 @@ struct ReadySet: Sendable {
         var run: MessageRun?
         if let first = returned.first?.run, first.state.expiry < time {
             run = returned.popFirst(limit: .max)
-        } else if usual.count > 0, usual.firstState.expiry < time {
-            run = usual.popFirst(limit: .max)
+        } else if defaultLevel.count > 0, defaultLevel.firstState.expiry < time {
+            run = defaultLevel.popFirst(limit: .max)
         } else if let index = others.firstIndex(where: { $0.fresh.firstState.expiry < time }) {
             run = popOther(at: index, limit: .max)
         } else if hasGroups {
@@ -184,7 +186,7 @@ struct ReadySet: Sendable {
     var nextExpiry: UInt64 {
         guard expiringCount > 0 else { return MessageState.never }
         var next = returned.first?.run.state.expiry ?? MessageState.never
-        if usual.count > 0 { next = min(next, usual.firstState.expiry) }
+        if defaultLevel.count > 0 { next = min(next, defaultLevel.firstState.expiry) }
         for level in others { next = min(next, level.fresh.firstState.expiry) }
         return hasGroups ? min(next, groups.nextExpiry) : next
     }
@@ -193,7 +195,7 @@ struct ReadySet: Sendable {
     mutating func restore(_ fresh: FreshRuns, priority: UInt8) {
         fresh.states.forEach { adjustTotals($0, $1) }
         if priority == ReadySet.defaultPriority {
-            usual = fresh
+            defaultLevel = fresh
         } else {
             otherCount += fresh.count
             others.append(Level(priority: priority, fresh: fresh))
@@ -202,15 +204,15 @@ struct ReadySet: Sendable {
 
     /// Visits the messages that were never delivered by priority, highest first.
     func forEachLevel(_ visit: (UInt8, FreshRuns) -> Void) {
-        var isDefaultDue = usual.count > 0
+        var isDefaultDue = defaultLevel.count > 0
         for level in others {
             if isDefaultDue && level.priority < ReadySet.defaultPriority {
-                visit(ReadySet.defaultPriority, usual)
+                visit(ReadySet.defaultPriority, defaultLevel)
                 isDefaultDue = false
             }
             visit(level.priority, level.fresh)
         }
-        if isDefaultDue { visit(ReadySet.defaultPriority, usual) }
+        if isDefaultDue { visit(ReadySet.defaultPriority, defaultLevel) }
     }
 
     /// Removes all messages, but keeps `delayedWait`, the inherited places and the groups' slots.
@@ -383,7 +385,7 @@ extension ReadySet {
             let spans = try FreshSpans(decoding: &reader, decoder)
             spans.items.forEach { adjustTotals($0.state, $0.span.messageCount) }
             if priority == ReadySet.defaultPriority {
-                try usual.restore(spans)
+                try defaultLevel.restore(spans)
             } else {
                 otherCount += spans.count
                 try others[level(of: priority)].fresh.restore(spans)

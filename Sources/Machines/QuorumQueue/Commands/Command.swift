@@ -33,7 +33,7 @@ enum CommandTag: UInt8 {
     case job = 28
     case edit = 29
     case cancelJob = 30
-    case share = 31
+    case transactionPart = 31
     case gatewayDown = 32
     case gatewayUp = 33
     case gatewayExpired = 34
@@ -116,7 +116,7 @@ public enum Command: Hashable, Sendable {
     indirect case edit(MessageEdit)
     /// Removes the message that has this key and waits for its first delivery.
     case cancelJob(JobKey)
-    case share(TransactionPart)
+    case transactionPart(TransactionPart)
     /// Sets how many messages the leader may deliver speculatively; see ``Lookahead``. Requires `queue_rules_7`.
     case lookAhead(consumer: UInt32, UInt32)
     /// Asks for the queue's ``DeadLetterFloor``. Requires `queue_rules_8`.

@@ -8,7 +8,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
     /// The number of commands so far. Each message counts as one, and session headers do not count.
     public private(set) var commandCount = 0
     /// The number of commands up to and including the last ``TransactionPart``; 0 if there is none.
-    public private(set) var countThroughShare = 0
+    public private(set) var countThroughTransactionPart = 0
     private var headers = ByteWriter()
     private var bodies = ByteWriter()
     /// Whether the last header was a session header or a session command.
@@ -243,10 +243,10 @@ public struct CommandEncoder: ~Copyable, Sendable {
     }
 
     /// Announces a transaction's messages for this queue, which must follow in the same batch.
-    public mutating func share(_ part: TransactionPart) {
-        sessionCommand(.share)
+    public mutating func transactionPart(_ part: TransactionPart) {
+        sessionCommand(.transactionPart)
         part.encode(into: &headers)
-        countThroughShare = commandCount
+        countThroughTransactionPart = commandCount
     }
 
     public mutating func peek(skipped: UInt32, count: UInt32) {
@@ -329,7 +329,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
         headersHint = min(headers.count, EntryHeader.sizeLimit)
         bodiesHint = min(bodies.count, EntryHeader.sizeLimit)
         let batch = CommandBatch(headers: headers.take(), bodies: bodies.take(), commandCount: commandCount)
-        (commandCount, countThroughShare) = (0, 0)
+        (commandCount, countThroughTransactionPart) = (0, 0)
         inSession = false
         run = nil
         return batch

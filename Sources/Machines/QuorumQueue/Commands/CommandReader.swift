@@ -51,7 +51,7 @@ public struct CommandReader {
         case .blocked, .reread: return try readDeadLetterCommand(tag)
         case .get: return .get(autoAck: try readFlag())
         case .take: return .take
-        case .share: return .share(try TransactionPart(decoding: &reader))
+        case .transactionPart: return .transactionPart(try TransactionPart(decoding: &reader))
         case .readFloor: return .readFloor
         case .floor, .job, .edit, .cancelJob: return try readSingleMessageCommand(tag)
         case .pause: return .pause(until: WallTime(milliseconds: try reader.readVarint()))

@@ -31,36 +31,40 @@ public struct PublishOptions: Hashable, Sendable {
     public var delay: UInt64?
     /// The size of the routing data and properties before the payload; below 2²⁸. The queue's byte limit excludes it.
     @inlinable public var headLength: UInt32 {
-        get { headAndMarks & ~PublishOptions.marks }
-        set { headAndMarks = headAndMarks & PublishOptions.marks | newValue & ~PublishOptions.marks }
+        get { headAndFlagBits & ~PublishOptions.flagBits }
+        set { headAndFlagBits = headAndFlagBits & PublishOptions.flagBits | newValue & ~PublishOptions.flagBits }
     }
     /// Whether the sender keeps the message if a full queue rejects it, so that the queue must not dead-letter it.
     /// Requires state machine version 4 on all nodes.
     @inlinable public var isKept: Bool {
-        get { headAndMarks & PublishOptions.kept != 0 }
-        set { headAndMarks = newValue ? headAndMarks | PublishOptions.kept : headAndMarks & ~PublishOptions.kept }
+        get { headAndFlagBits & PublishOptions.kept != 0 }
+        set {
+            headAndFlagBits = newValue ? headAndFlagBits | PublishOptions.kept : headAndFlagBits & ~PublishOptions.kept
+        }
     }
     /// Whether another queue dead-lettered this message. The target queue then counts only its ready messages, not its
     /// own dead letters, to decide whether it is full. Requires state machine version 5 on all nodes.
     @inlinable public var isDeadLetter: Bool {
-        get { headAndMarks & PublishOptions.dead != 0 }
-        set { headAndMarks = newValue ? headAndMarks | PublishOptions.dead : headAndMarks & ~PublishOptions.dead }
+        get { headAndFlagBits & PublishOptions.dead != 0 }
+        set {
+            headAndFlagBits = newValue ? headAndFlagBits | PublishOptions.dead : headAndFlagBits & ~PublishOptions.dead
+        }
     }
     /// Whether the message comes from a shovel or federation link. `publishingID` then holds the link's ID and a
     /// fingerprint for deduplication. Requires the feature `links` on all nodes.
-    @inlinable public var isLinked: Bool { headAndMarks & PublishOptions.linked != 0 }
+    @inlinable public var isLinked: Bool { headAndFlagBits & PublishOptions.linked != 0 }
     /// Whether the shovel or federation link may have sent this message before.
-    @inlinable public var mayRepeat: Bool { isLinked && headAndMarks & PublishOptions.repeated != 0 }
+    @inlinable public var mayRepeat: Bool { isLinked && headAndFlagBits & PublishOptions.repeated != 0 }
     /// Whether the queue must store the message even if it is full. See `admit`.
-    @inlinable public var isAdmitted: Bool { !isLinked && headAndMarks & PublishOptions.repeated != 0 }
+    @inlinable public var isAdmitted: Bool { !isLinked && headAndFlagBits & PublishOptions.repeated != 0 }
     /// Packs `headLength` and four flags into one word, to speed up the comparison of options for each message.
-    @usableFromInline var headAndMarks: UInt32
+    @usableFromInline var headAndFlagBits: UInt32
     @inlinable static var kept: UInt32 { 1 << 31 }
     @inlinable static var dead: UInt32 { 1 << 30 }
     @inlinable static var linked: UInt32 { 1 << 29 }
     /// For a shovel or federation link, this bit marks a possible duplicate. Otherwise it overrides the length limits.
     @inlinable static var repeated: UInt32 { 1 << 28 }
-    @inlinable static var marks: UInt32 { kept | dead | linked | repeated }
+    @inlinable static var flagBits: UInt32 { kept | dead | linked | repeated }
     /// The id for deduplication. The queue confirms and drops a duplicate.
     public var publishingID: PublishingID?
 
@@ -71,20 +75,20 @@ public struct PublishOptions: Hashable, Sendable {
         self.priority = priority
         self.expiration = expiration
         self.delay = delay
-        headAndMarks = headLength & ~PublishOptions.marks | (isKept ? PublishOptions.kept : 0)
+        headAndFlagBits = headLength & ~PublishOptions.flagBits | (isKept ? PublishOptions.kept : 0)
         self.publishingID = publishingID
     }
 
     /// Marks the message as sent by a shovel or federation link. This also sets `isKept`.
     public mutating func setLink(_ link: UInt64, fingerprint: UInt64, mayRepeat: Bool) {
         publishingID = PublishingID(publisher: link, number: fingerprint)
-        headAndMarks |= PublishOptions.linked | PublishOptions.kept | (mayRepeat ? PublishOptions.repeated : 0)
+        headAndFlagBits |= PublishOptions.linked | PublishOptions.kept | (mayRepeat ? PublishOptions.repeated : 0)
     }
 
     /// Makes even a full queue store the message. A transaction that also acknowledges deliveries needs this: the
     /// acknowledgements always take effect, so its publishes must too. Ignored for shovels and federation links.
     /// Requires state machine version 6.
-    public mutating func admit() { if !isLinked { headAndMarks |= PublishOptions.repeated } }
+    public mutating func admit() { if !isLinked { headAndFlagBits |= PublishOptions.repeated } }
 
     /// The encoded field that holds `headLength`, `isAdmitted` in bit 28, `mustFit` in 29 and `isInTransaction` in 30.
     var encodedHead: UInt32 {
@@ -104,7 +108,7 @@ public struct PublishOptions: Hashable, Sendable {
     @inline(__always)
     func sharesHeader(with other: PublishOptions) -> Bool {
         guard case .none = publishingID, case .none = other.publishingID else { return false }
-        return headAndMarks == other.headAndMarks && priority == other.priority && expiration == other.expiration
+        return headAndFlagBits == other.headAndFlagBits && priority == other.priority && expiration == other.expiration
             && delay == other.delay && (group == 0) == (other.group == 0)
     }
 

@@ -10,7 +10,7 @@ package enum SpooledBatches {
         gateway: GatewayID(node: NodeID(1), loop: 0), incarnation: Incarnation(1), number: 1)
 
     /// Encodes the batches' messages in chunks of at most `limit` bytes. Each large body starts a new chunk.
-    package static func encode(_ batches: [CommandBatch], pieceLimit limit: Int) -> [Bytes] {
+    package static func encode(_ batches: [CommandBatch], chunkLimit limit: Int) -> [Bytes] {
         var chunks: [Bytes] = []
         var small = ByteWriter()
         func addChunks(_ bytes: Bytes) {

@@ -3,7 +3,7 @@ import Primitives
 /// When a message replaces a job (a message with the same key), it inherits that job's *place* in the delivery order.
 /// The message keeps that place until it leaves the queue, so a requeue does not send it to the back.
 struct InheritedPlaces: Sendable {
-    struct Heir: Sendable {
+    struct Replacement: Sendable {
         var position: Position
         var place: Position
     }
@@ -11,27 +11,27 @@ struct InheritedPlaces: Sendable {
     private static let marker: UInt8 = 0x50
 
     /// The replacements, ordered by their own log position.
-    private(set) var all = SortedChunks<Heir>()
-    private(set) var byPlace = SortedChunks<Heir>()
+    private(set) var all = SortedChunks<Replacement>()
+    private(set) var byPlace = SortedChunks<Replacement>()
 
     var isEmpty: Bool { all.isEmpty }
 
-    func first(in run: MessageRun) -> Heir? {
+    func first(in run: MessageRun) -> Replacement? {
         guard !isEmpty else { return nil }
         return all[all.search { $0.position >= run.first }].flatMap { $0.position < run.end ? $0 : nil }
     }
 
     /// Gives the newest message, at `position`, the place of the message `old` that it replaces.
     mutating func pass(from old: MessageRun, to position: Position) {
-        append(Heir(position: position, place: first(in: old)?.place ?? old.first))
+        append(Replacement(position: position, place: first(in: old)?.place ?? old.first))
     }
 
-    private mutating func append(_ replacement: Heir) {
+    private mutating func append(_ replacement: Replacement) {
         all.append(replacement)
         byPlace.insert(replacement, at: placeIndex(of: replacement))
     }
 
-    private func placeIndex(of item: Heir) -> SortedChunks<Heir>.Index {
+    private func placeIndex(of item: Replacement) -> SortedChunks<Replacement>.Index {
         byPlace.search { $0.place != item.place ? $0.place > item.place : $0.position >= item.position }
     }
 
@@ -76,7 +76,7 @@ struct InheritedPlaces: Sendable {
             position = try decoder.position(after: position, &reader)
             let distance = try reader.readVarint()
             guard distance >= 1 && distance <= position.rawValue else { throw .invalid("message's place") }
-            append(Heir(position: position, place: Position(rawValue: position.rawValue - distance)))
+            append(Replacement(position: position, place: Position(rawValue: position.rawValue - distance)))
         }
         guard !isEmpty else { throw .invalid("number of places") }
     }

@@ -164,9 +164,9 @@ extension ReadySet {
 
     /// The never-delivered messages of the highest priority.
     var firstLevel: Level {
-        if let highest = others.first, usual.count == 0 || highest.priority > ReadySet.defaultPriority {
+        if let highest = others.first, defaultLevel.count == 0 || highest.priority > ReadySet.defaultPriority {
             return highest
         }
-        return Level(priority: ReadySet.defaultPriority, fresh: usual)
+        return Level(priority: ReadySet.defaultPriority, fresh: defaultLevel)
     }
 }

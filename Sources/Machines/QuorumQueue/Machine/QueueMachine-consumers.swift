@@ -221,12 +221,12 @@ extension QueueMachine {
 
     mutating func settle(_ slot: Int, _ numbers: ClosedRange<UInt64>) {
         let before = consumers[slot].unsettled.count
-        if backlog.hasNotes {
+        if backlog.hasAnnotationsOrPlaces {
             for run in consumers[slot].unsettled.runs(in: numbers) { backlog.forget(run) }
         }
         if backlog.ready.hasGroups { backlog.ready.groups.release(numbers, of: consumers[slot].unsettled) }
-        if keepsHistory && slot != deadLetterSlot {
-            settleIntoHistory(slot, numbers)
+        if archivesMessages && slot != deadLetterSlot {
+            settleIntoArchive(slot, numbers)
         } else {
             consumers[slot].unsettled.remove(numbers) { _ in }
         }

@@ -11,7 +11,7 @@ extension QueueMachine {
         let held = consumers[slot].unsettled.parts(in: numbers)
         guard let oldest = held.first?.number else { return }
         let isGetter = consumers[slot].id.number == 0
-        let poisonCandidates = held.filter { rules.isSuspect($0.messages.state) }.map { $0.number...$0.end - 1 }
+        let poisonCandidates = held.filter { rules.isPoisonCandidate($0.messages.state) }.map { $0.number...$0.end - 1 }
         let failed = isGetter ? [numbers] : poisonCandidates.isEmpty ? [oldest...oldest] : poisonCandidates
         swap(&scratch.failing, &scratch.returning)
         for range in failed { take(range, from: slot, .failed, isLost: !isGetter) }

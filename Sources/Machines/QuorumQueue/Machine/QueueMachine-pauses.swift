@@ -28,7 +28,7 @@ extension QueueMachine {
     /// - Returns: the messages to deliver.
     @inline(never)
     mutating func isolateIfPoisonous(_ run: MessageRun, at slot: Int) -> MessageRun {
-        guard rules.isSuspect(run.state), consumers[slot].poisonCandidate == 0, consumers[slot].id.number != 0,
+        guard rules.isPoisonCandidate(run.state), consumers[slot].poisonCandidate == 0, consumers[slot].id.number != 0,
             consumers[slot].options.link == 0
         else { return run }
         consumers[slot].poisonCandidate = consumers[slot].nextNumber

@@ -3,7 +3,7 @@ extension QueueMachine {
     /// Seals the queue if the conditions hold. It then accepts no new session commands, and awaits deletion.
     mutating func seal(_ conditions: SealConditions) -> Outcome {
         let requiresEmpty = conditions.contains(.ifEmpty)
-        let unforwarded = conditions.contains(.ifDeadLettersForwarded) ? unconfirmedLetters : 0
+        let unforwarded = conditions.contains(.ifDeadLettersForwarded) ? unconfirmedDeadLetters : 0
         let unready = conditions.contains(.ignoringHeld) ? unheldCount : otherCount
         let (waiting, others) = requiresEmpty ? (messagesReady, unready) : (0, unforwarded)
         let users = conditions.contains(.ifUnused) ? attachedConsumers : 0
@@ -15,7 +15,7 @@ extension QueueMachine {
     }
 
     /// The number of dead letters whose publication to the dead-letter exchange is not yet confirmed.
-    public var unconfirmedLetters: Int {
+    public var unconfirmedDeadLetters: Int {
         guard rules.hasDeadLetterExchange else { return 0 }
         var count = backlog.deadLetters.count + deadLettersInFlight
         backlog.reserved.forEach { if $0.state.death != nil { count += 1 } }

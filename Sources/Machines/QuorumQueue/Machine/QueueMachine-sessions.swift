@@ -72,7 +72,7 @@ extension QueueMachine.CommandContext {
             } else {
                 machine.publishers.recordRefused(id, at: machine.appliedIndex, version: machine.version, floor: floor)
             }
-        case .share(let part):
+        case .transactionPart(let part):
             let outcome = machine.judge(part, from: sessionIndex, entry, into: &effects)
             machine.record(outcome, at: sessionIndex, sequence: sequence - 1, into: &effects)
         case .close:

@@ -7,7 +7,7 @@ extension QueueMachine {
 
     /// Whether this Raft group is a stream. False for a queue, even one that archives its messages in a stream.
     package var isStream: Bool { stream?.role == .stream }
-    var keepsHistory: Bool { stream?.role == .history }
+    var archivesMessages: Bool { stream?.role == .history }
 
     /// The number that clients and operators see as ready messages. For a stream, that is all of its messages.
     package var listedMessages: Int { isStream ? Int(stream?.messageCount ?? 0) : messagesReady }
@@ -25,7 +25,7 @@ extension QueueMachine {
         if isStream { traffic.published += added }
     }
 
-    mutating func settleIntoHistory(_ slot: Int, _ numbers: ClosedRange<UInt64>) {
+    mutating func settleIntoArchive(_ slot: Int, _ numbers: ClosedRange<UInt64>) {
         var settled: [MessageRun] = []
         consumers[slot].unsettled.remove(numbers) { settled.append($0.messages) }
         for run in settled {

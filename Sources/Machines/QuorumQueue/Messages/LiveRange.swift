@@ -52,7 +52,7 @@ extension QueueMachine {
                 start = end + 1
             }
         }
-        if backlog.hasHeirs {
+        if backlog.hasInheritedPlaces {
             let whole = found
             found = []
             for range in whole {

@@ -9,7 +9,7 @@ package struct QueueRebalancer: Sendable {
         /// One of `members`.
         package let preferredLeader: NodeID
         /// The membership revision on which the move is based.
-        package let basis: TopologyBasis
+        package let basis: TopologyPrecondition
 
         package init(of queue: QueueRecord, to members: [NodeID], preferredLeader: NodeID) {
             self.queue = queue.id

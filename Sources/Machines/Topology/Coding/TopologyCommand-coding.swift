@@ -233,7 +233,7 @@ extension TopologyCommand {
             }
             self = .storesReached(marks)
         case 32 where !isWithin:
-            let basis = try TopologyBasis(decoding: &reader)
+            let basis = try TopologyPrecondition(decoding: &reader)
             self = .ifUnchanged(basis, try TopologyCommand(decoding: &reader, isWithin: true))
         case 33:
             let node = NodeID(try reader.read())
@@ -242,7 +242,7 @@ extension TopologyCommand {
         case 35:
             self = .appendToSpool(
                 try SpoolID(decoding: &reader), offset: try reader.read(),
-                Bytes(copying: try reader.readLengthPrefixed(limit: Spools.pieceLimit)))
+                Bytes(copying: try reader.readLengthPrefixed(limit: Spools.chunkLimit)))
         case 36: self = .endSpool(try SpoolID(decoding: &reader), isDelivered: try reader.readFlag())
         case 37: self = .appendToSpools(try SpoolAppend(decoding: &reader))
         default: throw .invalid("command")

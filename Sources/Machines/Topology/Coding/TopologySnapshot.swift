@@ -54,7 +54,7 @@ extension TopologyState {
         // Write the version that matches the feature level, so that nodes of an older release can read the snapshot.
         let version: UInt8 =
             if !spools.isEmpty {
-                spools.hasSharedPieces ? 11 : 10
+                spools.hasSharedChunks ? 11 : 10
             } else if featureLevel >= ClusterFeature.queueTypes.level {
                 zones.isEmpty ? 8 : 9
             } else if featureLevel >= ClusterFeature.singleRequests.level {
@@ -190,7 +190,7 @@ extension TopologyState {
         }
         if format.hasRequestsAndReplacedDirectories { try decodeReturningStores(&reader) }
         if format.hasZones { try decodeZones(&reader) }
-        if format.hasSpools { spools = try Spools(decoding: &reader, hasSharedPieces: format.hasSharedChunks) }
+        if format.hasSpools { spools = try Spools(decoding: &reader, hasSharedChunks: format.hasSharedChunks) }
         guard !format.requiresZones || !zones.isEmpty, !format.requiresSpools || !spools.isEmpty else {
             throw .invalid("snapshot version")
         }

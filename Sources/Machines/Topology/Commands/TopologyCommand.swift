@@ -82,7 +82,7 @@ package enum TopologyCommand: Hashable, Sendable {
     /// Removes a spool whose messages were delivered. Otherwise the queue's node has to replay the spool.
     case endSpool(SpoolID, isDelivered: Bool)
     /// Applies the command if the precondition holds; otherwise the outcome is `stale`. It cannot be nested.
-    indirect case ifUnchanged(TopologyBasis, TopologyCommand)
+    indirect case ifUnchanged(TopologyPrecondition, TopologyCommand)
 }
 
 /// The defaults of a new cluster.

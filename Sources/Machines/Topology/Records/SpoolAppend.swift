@@ -7,10 +7,10 @@ package struct SpoolAppend: Hashable, Sendable {
         package let spool: SpoolID
         package fileprivate(set) var offset: Int
         /// Indices into the chunk table that all backlogs share.
-        package fileprivate(set) var pieces: ArraySlice<Int>
+        package fileprivate(set) var chunks: ArraySlice<Int>
 
-        package init(spool: SpoolID, offset: Int, pieces: [Int]) {
-            (self.spool, self.offset, self.pieces) = (spool, offset, pieces[...])
+        package init(spool: SpoolID, offset: Int, chunks: [Int]) {
+            (self.spool, self.offset, self.chunks) = (spool, offset, chunks[...])
         }
     }
 
@@ -18,14 +18,14 @@ package struct SpoolAppend: Hashable, Sendable {
         let spool: SpoolID
         let offset: UInt32
         /// Indices into the command's `chunks`; not empty.
-        var pieces: [UInt16] = []
+        var chunks: [UInt16] = []
     }
 
     /// With `Spools.chunkLimit`, these keep a command within `TopologyRequest.sizeLimit`.
     private static let partLimit = 2_048
     private static let useLimit = 16_384
 
-    private(set) var pieces: [Bytes] = []
+    private(set) var chunks: [Bytes] = []
     private(set) var parts: [Part] = []
 
     package var isEmpty: Bool { parts.isEmpty }
@@ -34,37 +34,37 @@ package struct SpoolAppend: Hashable, Sendable {
     ///
     /// - Parameter table: the chunks, of 1 to `Spools.chunkLimit` bytes each.
     package init(taking backlogs: inout [Backlog], of table: [Bytes]) {
-        let chosen = backlogs.indices.filter { !backlogs[$0].pieces.isEmpty }.prefix(Self.partLimit).map(\.self)
+        let chosen = backlogs.indices.filter { !backlogs[$0].chunks.isEmpty }.prefix(Self.partLimit).map(\.self)
         parts = chosen.map { Part(spool: backlogs[$0].spool, offset: UInt32(backlogs[$0].offset)) }
         var numbers: [Int: UInt16] = [:]
         var (bytes, uses, active) = (0, 0, Array(parts.indices))
         while !active.isEmpty, uses + active.count <= Self.useLimit {
             active = active.filter { part in
                 let index = chosen[part]
-                guard let chunk = backlogs[index].pieces.first, case let length = table[chunk].count,
-                    backlogs[index].offset - Int(parts[part].offset) + length <= Spools.pieceLimit,
-                    numbers[chunk] != nil || bytes + length <= Spools.pieceLimit
+                guard let chunk = backlogs[index].chunks.first, case let length = table[chunk].count,
+                    backlogs[index].offset - Int(parts[part].offset) + length <= Spools.chunkLimit,
+                    numbers[chunk] != nil || bytes + length <= Spools.chunkLimit
                 else { return false }
-                let number = numbers[chunk] ?? UInt16(pieces.count)
+                let number = numbers[chunk] ?? UInt16(chunks.count)
                 if numbers.updateValue(number, forKey: chunk) == nil {
-                    pieces.append(table[chunk])
+                    chunks.append(table[chunk])
                     bytes += length
                 }
-                parts[part].pieces.append(number)
-                backlogs[index].pieces.removeFirst()
+                parts[part].chunks.append(number)
+                backlogs[index].chunks.removeFirst()
                 backlogs[index].offset += length
                 return true
             }
             uses += active.count
         }
-        parts.removeAll { $0.pieces.isEmpty }
+        parts.removeAll { $0.chunks.isEmpty }
     }
 
     /// Equivalent commands with a copy of the chunks for each spool, for clusters without the feature `shared_spools`.
     package var unshared: [TopologyCommand] {
         parts.map { part in
             var writer = ByteWriter()
-            for index in part.pieces { writer.write(pieces[Int(index)]) }
+            for index in part.chunks { writer.write(chunks[Int(index)]) }
             return .appendToSpool(part.spool, offset: part.offset, writer.take())
         }
     }
@@ -72,23 +72,23 @@ package struct SpoolAppend: Hashable, Sendable {
     /// Two lists with varint counts: the length-prefixed chunks, and the parts. Each part has its spool's ID, its
     /// offset (u32), and a list of chunk indices (u16).
     func encode(into writer: inout ByteWriter) {
-        writer.writeVarint(UInt64(pieces.count))
-        for chunk in pieces { writer.writeLengthPrefixed(chunk) }
+        writer.writeVarint(UInt64(chunks.count))
+        for chunk in chunks { writer.writeLengthPrefixed(chunk) }
         writer.writeVarint(UInt64(parts.count))
         for part in parts {
             part.spool.encode(into: &writer)
             writer.write(part.offset)
-            writer.writeVarint(UInt64(part.pieces.count))
-            for index in part.pieces { writer.write(index) }
+            writer.writeVarint(UInt64(part.chunks.count))
+            for index in part.chunks { writer.write(index) }
         }
     }
 
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
-        for _ in 0..<(try reader.readCount(limit: Self.useLimit)) { pieces.append(try reader.readSpoolPiece()) }
+        for _ in 0..<(try reader.readCount(limit: Self.useLimit)) { chunks.append(try reader.readSpoolChunk()) }
         for _ in 0..<(try reader.readCount(limit: Self.partLimit)) {
             var part = Part(spool: try SpoolID(decoding: &reader), offset: try reader.read())
-            for _ in 0..<(try reader.readCount(limit: Self.useLimit)) { part.pieces.append(try reader.read()) }
-            guard let highest = part.pieces.max(), highest < pieces.count else { throw .invalid("spool's pieces") }
+            for _ in 0..<(try reader.readCount(limit: Self.useLimit)) { part.chunks.append(try reader.read()) }
+            guard let highest = part.chunks.max(), highest < chunks.count else { throw .invalid("spool's pieces") }
             parts.append(part)
         }
     }

@@ -43,11 +43,11 @@ package struct SpoolID: Hashable, Comparable, Sendable {
 /// *orphan*, which the queue's node replays.
 package struct Spools: Sendable {
     /// The most bytes that one command appends.
-    package static let pieceLimit = 256 << 10
+    package static let chunkLimit = 256 << 10
     /// Every node has all spools in memory, so the limit is for the whole cluster.
     package static let byteLimit = 16 << 20
     /// An estimate of the memory that a chunk needs besides its bytes.
-    package static let pieceOverhead = 128
+    package static let chunkOverhead = 128
 
     /// Bytes that several spools may contain.
     private final class Chunk: Hashable, Sendable {
@@ -67,8 +67,8 @@ package struct Spools: Sendable {
 
         var size: Int {
             switch self {
-            case .own(let bytes): bytes.count + Spools.pieceOverhead
-            case .shared(let pieces): 64 + 8 * pieces.count
+            case .own(let bytes): bytes.count + Spools.chunkOverhead
+            case .shared(let chunks): 64 + 8 * chunks.count
             }
         }
     }
@@ -88,12 +88,12 @@ package struct Spools: Sendable {
     private var shared: TreeDictionary<Chunk, (chunk: Chunk, uses: Int)> = [:]
     package private(set) var size = 0
 
-    var hasSharedPieces: Bool { !shared.isEmpty }
+    var hasSharedChunks: Bool { !shared.isEmpty }
     package var isEmpty: Bool { byQueue.isEmpty }
     package var queues: [GroupID] { byQueue.keys.sorted() }
 
     package func hasRoom(for count: Int) -> Bool {
-        size + count + (1 + (count - 1) / Spools.pieceLimit) * Spools.pieceOverhead <= Spools.byteLimit
+        size + count + (1 + (count - 1) / Spools.chunkLimit) * Spools.chunkOverhead <= Spools.byteLimit
     }
 
     /// The length of a spool in bytes; 0 if it does not exist.
@@ -108,7 +108,7 @@ package struct Spools: Sendable {
         for addition in self[id]?.inOrder ?? [] {
             switch addition {
             case .own(let bytes): writer.write(bytes)
-            case .shared(let pieces): for chunk in pieces { writer.write(chunk.bytes) }
+            case .shared(let chunks): for chunk in chunks { writer.write(chunk.bytes) }
             }
         }
         return writer.take()
@@ -150,10 +150,10 @@ package struct Spools: Sendable {
 
     /// Skips each part whose offset is not the end of its spool, or whose spool is an orphan.
     mutating func append(_ parts: [SpoolAppend.Part], of table: [Bytes]) -> TopologyOutcome {
-        let pieces = table.map { Chunk($0) }.map { shared[$0]?.chunk ?? $0 }
+        let chunks = table.map { Chunk($0) }.map { shared[$0]?.chunk ?? $0 }
         var next = self
         for part in parts where next.continues(at: Int(part.offset), part.spool) {
-            next.share(part.pieces.map { pieces[Int($0)] }, with: part.spool)
+            next.share(part.chunks.map { chunks[Int($0)] }, with: part.spool)
             guard max(next.size, next.length(of: part.spool)) <= Spools.byteLimit else {
                 return .invalid("spools are full")
             }
@@ -162,24 +162,24 @@ package struct Spools: Sendable {
         return .done
     }
 
-    private mutating func share(_ pieces: [Chunk], with id: SpoolID) {
-        let copies = pieces.map { countUses(of: $0, adding: 1) }
-        add(.shared(copies), length: pieces.reduce(0) { $0 + $1.bytes.count }, to: id)
+    private mutating func share(_ chunks: [Chunk], with id: SpoolID) {
+        let copies = chunks.map { countUses(of: $0, adding: 1) }
+        add(.shared(copies), length: chunks.reduce(0) { $0 + $1.bytes.count }, to: id)
     }
 
     /// Adjusts a chunk's reference count, and returns its shared copy.
     private mutating func countUses(of chunk: Chunk, adding change: Int) -> Chunk {
         let (copy, uses) = shared[chunk] ?? (chunk, 0)
         shared[copy] = uses + change == 0 ? nil : (copy, uses + change)
-        if uses == 0 || uses + change == 0 { size += change * (chunk.bytes.count + Spools.pieceOverhead) }
+        if uses == 0 || uses + change == 0 { size += change * (chunk.bytes.count + Spools.chunkOverhead) }
         return copy
     }
 
     private mutating func remove(_ id: SpoolID) {
         for (_, addition) in self[id]?.additions ?? [:] {
             size -= addition.size
-            guard case .shared(let pieces) = addition else { continue }
-            for chunk in pieces { _ = countUses(of: chunk, adding: -1) }
+            guard case .shared(let chunks) = addition else { continue }
+            for chunk in chunks { _ = countUses(of: chunk, adding: -1) }
         }
         self[id] = nil
         invariant(!isEmpty || (size == 0 && shared.isEmpty), "removing the last spool releases all bytes and chunks")
@@ -217,11 +217,11 @@ extension Spools {
             for addition in spool.inOrder {
                 switch addition {
                 case .own(let bytes):
-                    if hasSharedPieces { writer.writeVarint(0) }
+                    if hasSharedChunks { writer.writeVarint(0) }
                     writer.writeLengthPrefixed(bytes)
-                case .shared(let pieces):
-                    writer.writeVarint(UInt64(pieces.count))
-                    for chunk in pieces {
+                case .shared(let chunks):
+                    writer.writeVarint(UInt64(chunks.count))
+                    for chunk in chunks {
                         let number = numbers[chunk] ?? numbers.count
                         writer.writeVarint(UInt64(number))
                         if numbers.updateValue(number, forKey: chunk) == nil { writer.writeLengthPrefixed(chunk.bytes) }
@@ -231,38 +231,38 @@ extension Spools {
         }
     }
 
-    init(decoding reader: inout ByteReader, hasSharedPieces: Bool) throws(DecodingFailure) {
+    init(decoding reader: inout ByteReader, hasSharedChunks: Bool) throws(DecodingFailure) {
         var known: [Chunk] = []
         for _ in 0..<(try reader.readCount(limit: .max)) {
             let id = try SpoolID(decoding: &reader)
             let isOrphan = try reader.readFlag()
             guard self[id] == nil else { throw .invalid("spool twice") }
             for _ in 0..<(try reader.readCount(limit: .max)) {
-                var pieces: [Chunk] = []
-                for _ in 0..<(hasSharedPieces ? try reader.readCount(limit: .max) : 0) {
+                var chunks: [Chunk] = []
+                for _ in 0..<(hasSharedChunks ? try reader.readCount(limit: .max) : 0) {
                     let number = try reader.readVarint()
                     guard number <= known.count else { throw .invalid("spool's piece") }
-                    if number == known.count { known.append(Chunk(try reader.readSpoolPiece())) }
-                    pieces.append(known[Int(number)])
+                    if number == known.count { known.append(Chunk(try reader.readSpoolChunk())) }
+                    chunks.append(known[Int(number)])
                 }
-                if pieces.isEmpty {
-                    let bytes = try reader.readSpoolPiece()
+                if chunks.isEmpty {
+                    let bytes = try reader.readSpoolChunk()
                     add(.own(bytes), length: bytes.count, to: id)
                 } else {
-                    share(pieces, with: id)
+                    share(chunks, with: id)
                 }
                 guard max(size, length(of: id)) <= Spools.byteLimit else { throw .invalid("spool") }
             }
             guard self[id] != nil else { throw .invalid("empty spool") }
             self[id]?.isOrphan = isOrphan
         }
-        guard shared.count == known.count, shared.isEmpty != hasSharedPieces else { throw .invalid("spools' pieces") }
+        guard shared.count == known.count, shared.isEmpty != hasSharedChunks else { throw .invalid("spools' pieces") }
     }
 }
 
 extension ByteReader {
-    mutating func readSpoolPiece() throws(DecodingFailure) -> Bytes {
-        let chunk = Bytes(copying: try readLengthPrefixed(limit: Spools.pieceLimit))
+    mutating func readSpoolChunk() throws(DecodingFailure) -> Bytes {
+        let chunk = Bytes(copying: try readLengthPrefixed(limit: Spools.chunkLimit))
         guard !chunk.isEmpty else { throw .invalid("spool's piece") }
         return chunk
     }
@@ -280,7 +280,7 @@ extension TopologyState {
     }
 
     mutating func append(toSpools append: SpoolAppend) -> TopologyOutcome {
-        spools.append(append.parts.filter { mayGrow($0.spool) }, of: append.pieces)
+        spools.append(append.parts.filter { mayGrow($0.spool) }, of: append.chunks)
     }
 }
 

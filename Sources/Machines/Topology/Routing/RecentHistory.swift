@@ -47,7 +47,8 @@ extension QueueRecord {
 
 extension TopologyState {
     /// Creates the history queue of a recent-history exchange if it is missing.
-    mutating func keepHistory(of exchange: ExchangeRecord, at time: WallTime, _ changes: inout [TopologyChange]) {
+    mutating func ensureHistoryQueue(of exchange: ExchangeRecord, at time: WallTime, _ changes: inout [TopologyChange])
+    {
         let vhost = Bytes(exchange.vhost)
         guard let name = exchange.historyQueue, let length = exchange.historyLength,
             hosts[vhost]?.queues[Bytes(name)] == nil
@@ -70,7 +71,7 @@ extension TopologyState {
     }
 
     /// Deletes the history queues of the exchanges that `changes` reports as deleted.
-    mutating func forgetHistories(_ changes: inout [TopologyChange]) {
+    mutating func deleteHistoryQueues(_ changes: inout [TopologyChange]) {
         var cursor = 0
         while cursor < changes.count {
             if case .exchangeDeleted(let exchange) = changes[cursor], let name = exchange.historyQueue {

@@ -35,7 +35,7 @@ package struct RouteBuffer: Sendable {
     /// The queues reached: each once, oldest first.
     package internal(set) var targets: [GroupID] = []
     /// The queues of the recent-history exchanges visited. A message that reaches only these is still unroutable.
-    package internal(set) var histories: [GroupID] = []
+    package internal(set) var historyQueues: [GroupID] = []
     /// The delayed-message exchanges visited, nearest first.
     package internal(set) var delayedExchanges: [String] = []
     /// The choices of the exchanges visited since the first delayed-message exchange.
@@ -85,7 +85,7 @@ package struct RouteBuffer: Sendable {
 
     mutating func removeAll() {
         targets.removeAll(keepingCapacity: true)
-        histories.removeAll(keepingCapacity: true)
+        historyQueues.removeAll(keepingCapacity: true)
         pending.removeAll(keepingCapacity: true)
         if !delayedExchanges.isEmpty { (delayedExchanges, decisions, hasUsedAlternate) = ([], [], false) }
         dependsOnHeaders = false

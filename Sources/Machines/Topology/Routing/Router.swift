@@ -11,7 +11,7 @@ final class Router: @unchecked Sendable {
         case fanout(DestinationSet)
         case topic(TopicTrie)
         case headers(HeadersTable)
-        case choosing(ChoosingTable)
+        case choosing(SingleChoiceTable)
         /// A recent-history exchange, with the name of its history queue.
         case history(DestinationSet, Bytes)
         case federation(DestinationSet, FederationFilter)
@@ -61,10 +61,10 @@ extension Router {
             case .fanout: .fanout(DestinationSet())
             case .topic: .topic(TopicTrie())
             case .headers: .headers(HeadersTable())
-            case .consistentHash: .choosing(ChoosingTable(.consistentHash(record.hashSource)))
-            case .modulusHash: .choosing(ChoosingTable(.modulusHash))
-            case .random: .choosing(ChoosingTable(.random))
-            case .localRandom: .choosing(ChoosingTable(.localRandom))
+            case .consistentHash: .choosing(SingleChoiceTable(.consistentHash(record.hashSource)))
+            case .modulusHash: .choosing(SingleChoiceTable(.modulusHash))
+            case .random: .choosing(SingleChoiceTable(.random))
+            case .localRandom: .choosing(SingleChoiceTable(.localRandom))
             case .recentHistory: .history(DestinationSet(), Bytes(record.historyQueue ?? ""))
             case .federationUpstream: .federation(DestinationSet(), FederationFilter(record.arguments))
             }
@@ -235,7 +235,7 @@ extension Router {
             buffer.append(set)
             buffer.dependsOnHeaders = true
             if headers("x-recent-history-no-store") != .bool(true), let group = queue.withUnsafeBytes({ queues[$0] }) {
-                buffer.histories.append(group)
+                buffer.historyQueues.append(group)
             }
         case .federation(let set, let filter):
             buffer.dependsOnHeaders = true
@@ -300,7 +300,7 @@ extension RouteBuffer {
 
     /// The hash or random number that selects a binding for the message.
     fileprivate mutating func hash(
-        for rule: ChoosingTable.Rule, _ key: UnsafeRawBufferPointer, _ headers: (String) -> TopologyValue?,
+        for rule: SingleChoiceTable.Rule, _ key: UnsafeRawBufferPointer, _ headers: (String) -> TopologyValue?,
         _ properties: (HashedProperty) -> TopologyValue?
     ) -> UInt64 {
         switch rule {

@@ -38,7 +38,7 @@ extension TopologyState {
             }
             var changes: [TopologyChange] = []
             let outcome = perform(request.command, at: time, &changes)
-            forgetHistories(&changes)
+            deleteHistoryQueues(&changes)
             if !changes.isEmpty { generation += 1 }
             if changes.contains(where: \.affectsAccess) { accessGeneration += 1 }
             return TopologyApplied(request: request.id, outcome: outcome, changes: changes)

@@ -10,12 +10,12 @@ extension TopologyState {
         if let current = hosts[vhost]?.exchanges[Bytes(record.name)]?.record {
             if let difference = current.difference(from: record) { return .inequivalent(difference) }
             // Recreate the history queue in case an operator deleted it.
-            keepHistory(of: current, at: time, &changes)
+            ensureHistoryQueue(of: current, at: time, &changes)
             return .exchange(current, created: false)
         }
         hosts[vhost]?.add(record)
         changes.append(.exchangeCreated(record))
-        keepHistory(of: record, at: time, &changes)
+        ensureHistoryQueue(of: record, at: time, &changes)
         return .exchange(record, created: true)
     }
 
@@ -115,7 +115,7 @@ extension ExchangeType {
             let key = String(decoding: binding.routingKey)
             guard let weight = Int(key) else { return "The binding key must be an integer: <<\"\(key)\">>" }
             if weight < 1 { return "The binding key must be greater than 0" }
-            let limit = ChoosingTable.weightLimit
+            let limit = SingleChoiceTable.weightLimit
             return weight > limit ? "The binding key must not exceed \(limit)" : nil
         case .localRandom:
             let key = String(decoding: binding.routingKey)

@@ -173,7 +173,7 @@ final class RaftChecker: SimulationComponent {
                 fail("internal state", "\(process.node), \(group): \(broken)")
             }
         }
-        if shard.number == 0, let broken = shard.histories.checkInvariants() {
+        if shard.number == 0, let broken = shard.startHistories.checkInvariants() {
             fail("internal state", "\(process.node): \(broken)")
         }
         forgetRestarted(at: process, shard)
@@ -201,7 +201,7 @@ final class RaftChecker: SimulationComponent {
         // Entries that arrive with a snapshot may appear in the log after a restart during the transfer. Above the
         // commit index, log matching holds again only when all of them are known to be committed.
         let state = process.state(of: entry.group)
-        let isCounted = state.map { $0.mayVote && $0.isJoined || entry.index <= $0.commit.next } ?? false
+        let isCounted = state.map { $0.mayVote && $0.isLogVerified || entry.index <= $0.commit.next } ?? false
         let isOwn = isCounted && process.term(of: entry.group, at: entry.index) == entry.term
         let previous = isCertain && isOwn ? process.term(of: entry.group, at: entry.index - 1) : nil
         let name = EntryID(group: entry.group, index: entry.index, term: entry.term)

@@ -14,7 +14,7 @@ struct Volume {
     /// The identity files (`store`) in which one of the two copies is damaged.
     var damagedIdentities: Set<VirtualDisk.File> = []
     /// The lowest incarnation for the next start, which a server keeps in `NextStart`.
-    var leastIncarnation = Incarnation(1)
+    var minimumIncarnation = Incarnation(1)
     /// Whether the files were copied from another disk, which a server detects by its `DirectoryStamp`.
     var isCopy = false
     /// Whether `warren recover` has run since the last start.
@@ -25,7 +25,7 @@ struct Volume {
         var copy = self
         copy.disk = disk.copy()
         _ = copy.disk.crash(&random)
-        copy.leastIncarnation = Incarnation(1)
+        copy.minimumIncarnation = Incarnation(1)
         return copy
     }
 }

@@ -11,7 +11,7 @@ final class DirectoryFaults: SimulationComponent {
     /// An older copy of a node's disk, with an upper bound on its log position.
     struct OldCopy {
         var volume: Volume
-        var mark: StoreMark
+        var mark: StartupLogPosition
     }
 
     unowned let simulation: Simulation
@@ -147,7 +147,7 @@ final class DirectoryFaults: SimulationComponent {
                         voter.store == shard.store,
                         let state = shard.replicaState(of: group)
                     else { return false }
-                    return state.mayVote && state.isJoined
+                    return state.mayVote && state.isLogVerified
                 }
                 return count > voters.count / 2
             }
@@ -201,7 +201,7 @@ final class DirectoryFaults: SimulationComponent {
         let node = process.node
         guard tracksDirectories, !process.disk.isOff else { return }
         // One more log frame may be in flight, and end up in the copy.
-        let mark = StoreMark(incarnation: process.shard.incarnation, frame: process.lastFrame + 1)
+        let mark = StartupLogPosition(incarnation: process.shard.incarnation, frame: process.lastFrame + 1)
         copies[node] = OldCopy(volume: simulation.volume(of: node).snapshot(&random), mark: mark)
     }
 
@@ -245,10 +245,10 @@ final class DirectoryFaults: SimulationComponent {
             guard !victims.contains(other) else { return true }
             process(other)?.driver.peers.noteFrames(of: identity)
             // The peer may restart before it meets the node, so its stored evidence must suffice too.
-            var memory = StoreHighWaterMarks()
-            memory.restore(KnownStores.read(from: simulation.disk(of: other).durableCopy()))
+            var memory = DirectoryHighWaterMarks()
+            memory.restore(PeerLogPositions.read(from: simulation.disk(of: other).durableCopy()))
             return memory.hasRolledBack(identity, found: copy.mark)
-                && process(other)?.shard.rollbacks.wouldNotice(identity, finding: copy.mark) ?? false
+                && process(other)?.shard.rollbacks.wouldDetectRollback(identity, finding: copy.mark) ?? false
         }
     }
 
@@ -272,7 +272,7 @@ final class DirectoryFaults: SimulationComponent {
         simulation.crash(node, isPowerLoss: false)
         simulation.trace.note(node, "sets aside", 0, 0)
         var next = Volume()
-        next.leastIncarnation = Incarnation(process.shard.incarnation.rawValue + 1)
+        next.minimumIncarnation = Incarnation(process.shard.incarnation.rawValue + 1)
         simulation.discardDisk(of: node, for: next)
         forget(node)
         simulation.raftChecker.lost(process.shard.store)
@@ -284,8 +284,8 @@ final class DirectoryFaults: SimulationComponent {
     func startAgain(_ process: SimulatedProcess, after known: Incarnation) {
         let node = process.node
         simulation.crash(node, isPowerLoss: false)
-        let next = known.overtaken(using: &random)
-        simulation.setVolume(of: node) { $0.leastIncarnation = next }
+        let next = known.randomSuccessor(using: &random)
+        simulation.setVolume(of: node) { $0.minimumIncarnation = next }
         simulation.coverage.add(.staleIncarnation)
         restart(node)
     }
@@ -310,10 +310,10 @@ final class DirectoryFaults: SimulationComponent {
             node: other, peers: nodes.filter { $0 != other }, recovered: recovered, configuration: plan.shard,
             services: [QueueService.self, MQTTStoreService.self], seed: random.next(), now: now)
         // A rolled-back copy may predate the cluster's admission of the disk, and then has no owner.
-        if shard.stores.nodeOfLocalStore != node
-            && (shard.stores.nodeOfLocalStore != nil || !rolledBack.contains(store))
+        if shard.stores.localDirectoryOwner != node
+            && (shard.stores.localDirectoryOwner != nil || !rolledBack.contains(store))
         {
-            let owner = shard.stores.nodeOfLocalStore.map { "\($0)'s" } ?? "nobody's"
+            let owner = shard.stores.localDirectoryOwner.map { "\($0)'s" } ?? "nobody's"
             fail("store owner", "\(node) may start as \(other): its disk is recorded as belonging to \(owner)")
         }
         log.close()

@@ -29,7 +29,7 @@ struct LimitPlan {
         guard random.oneIn(4) else { return }
         memoryPressure = .milliseconds(2_000 + random.next(below: 10_000))
         // Every memory budget for clients then has this size. A few job keys exceed the smaller memory limits.
-        configuration.resourceLimits.minShare = 2 << (10 + random.next(below: 8))
+        configuration.resourceLimits.minQuota = 2 << (10 + random.next(below: 8))
         for node in 1...UInt16(nodes) { memory[NodeID(node)] = random.pick(400, 800, 6_400, 100_000) }
     }
 

@@ -14,7 +14,7 @@ struct LoadPlan {
     /// Whether the random clients pause from the first confirm until the final phase, which leaves the disks idle.
     var clientsRest = false
     var limits = LimitPlan()
-    var knownStoresInterval = Interval.zero
+    var peerLogPositionsInterval = Interval.zero
 }
 
 extension FaultPlan {
@@ -55,7 +55,7 @@ extension FaultPlan {
         var random = SeededRandom(seed: options.seed ^ 0x11_A175_5EED)
         // A rollback needs the peers' saved evidence of the disk's later writes, so such runs save it more often.
         let intervals: [UInt64] = disks.copies == nil ? [500, 5_000] : [100, 100, 1_000]
-        load.knownStoresInterval = .milliseconds(random.element(of: intervals) ?? 0)
+        load.peerLogPositionsInterval = .milliseconds(random.element(of: intervals) ?? 0)
         if options.isRandom { load.limits = LimitPlan(nodes: nodes, &random) }
     }
 

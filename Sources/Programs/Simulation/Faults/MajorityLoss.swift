@@ -71,7 +71,7 @@ struct MajorityLoss: SimulationComponent {
             simulation.keptDown.insert(node)
             scheduler.after(randomTime(.milliseconds(10), .seconds(5))) { simulation.keptDown.remove(node) }
         }
-        let order = RecoveryOrder.lost(lost, foundsEpoch: topology.isEnabled(.epochs))
+        let order = RecoveryOrder.lost(lost, startsEpoch: topology.isEnabled(.epochs))
         for node in survivors.sorted() { recover(node, by: order) }
         simulation.raftChecker.lostMajority(gone, surviving)
         simulation.rounds.restart()

@@ -61,7 +61,7 @@ struct StorageFaults: SimulationComponent {
         guard let process = process(node), processes.count == simulation.size else { return false }
         return cluster.expectedGroups.allSatisfy { group in
             guard cluster.members(of: group).contains(node) else { return true }
-            guard let state = process.state(of: group), state.mayVote, state.isJoined else { return false }
+            guard let state = process.state(of: group), state.mayVote, state.isLogVerified else { return false }
             return cluster.members(of: group).allSatisfy { member in
                 guard let known = self.process(member)?.configurations(of: group).last?.descriptor else { return false }
                 guard let own = known.member(node), own.store == process.shard.store else { return false }

@@ -86,7 +86,7 @@ struct UnwitnessedRollback: SimulationComponent {
         if plant == .historiesMerged { return true }
         let metadata = contents(of: simulation.disk(of: witness))?.groups.first { $0.recovered.group == .topology }
         let stored = metadata?.recovered.configuration.flatMap { try? ReplicaMetadata(decoding: $0) }
-        return stored?.histories?[store].contains { $0.isFollowed && $0.frame > copy.mark.frame } ?? false
+        return stored?.startHistories?[store].contains { $0.isFollowed && $0.frame > copy.mark.frame } ?? false
     }
 
     private func contents(of disk: VirtualDisk) -> StoreContents? {

@@ -228,7 +228,7 @@ struct QueueModel {
                         deliverEarly(&reported)
                         isStepwise = true
                     }
-                    if case .share = command { deliverEarly(&reported) }
+                    if case .transactionPart = command { deliverEarly(&reported) }
                     if command.isLeaderOnly { perform(leaders: command, &reported.closed) }
                     guard isNew, let session = cursor.session else { continue }
                     let name = CommandID(session: session, sequence: cursor.sequence - 1)

@@ -9,11 +9,11 @@ final class Incarnations: SimulationComponent {
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
-    /// Returns the lowest incarnation for a node's next process, as `OpenedStore` chooses it.
+    /// Returns the lowest incarnation for a node's next process, as `OpenedDirectory` chooses it.
     func firstIncarnation(of node: NodeID) -> Incarnation {
         let volume = simulation.volume(of: node)
-        guard plant != .incarnationReused || volume.store == nil else { return volume.leastIncarnation }
-        let least = max(fromClock(of: node), volume.leastIncarnation)
+        guard plant != .incarnationReused || volume.store == nil else { return volume.minimumIncarnation }
+        let least = max(fromClock(of: node), volume.minimumIncarnation)
         let next = max(least, Incarnation(volume.incarnation.rawValue + 1))
         // The incarnation is in use if disks were swapped within a clock unit, with a clock correction in between.
         let isTaken = next == newest[node] && next != volume.incarnation
@@ -36,7 +36,7 @@ final class Incarnations: SimulationComponent {
         simulation.setVolume(of: node) {
             $0.store = recovered.storeID
             $0.incarnation = recovered.incarnation
-            $0.leastIncarnation = Incarnation(1)
+            $0.minimumIncarnation = Incarnation(1)
         }
         newest[node] = max(newest[node] ?? Incarnation(0), recovered.incarnation)
     }

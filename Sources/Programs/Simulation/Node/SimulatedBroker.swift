@@ -19,10 +19,10 @@ final class SimulatedBroker {
     private var lastPieceTicket: UInt64 = 0
     private lazy var streamFiles = SimulatedStreamFiles(process)
     var resources = SimulatedResources()
-    private var pieceRequests: [UInt64: (PieceAnswer) -> Void] = [:]
-    var loop: GatewayLoop { wiring.brokers.main }
+    private var scanChunkRequests: [UInt64: (ScanChunkAnswer) -> Void] = [:]
+    var loop: GatewayLoop { wiring.gateways.main }
     /// The gateways of all loops that have started, the main one first.
-    var loops: [GatewayLoop] { wiring.brokers.accessors.compactMap { $0() } }
+    var loops: [GatewayLoop] { wiring.gateways.accessors.compactMap { $0() } }
 
     init(_ process: SimulatedProcess, seed: UInt64) {
         self.process = process
@@ -41,7 +41,7 @@ final class SimulatedBroker {
             configuration.topicBridge = MQTTRouter.self
         }
         configuration.mqtt.maxSessionExpiry = .max
-        let brokers = GatewayLoops(
+        let gateways = GatewayLoops(
             node: self, configuration: configuration, main: executors[0], others: Array(executors.dropFirst()),
             logger: Logger(label: "broker", factory: { _ in SwiftLogNoOpLogHandler() }), seed: random.next(),
             now: process.now)
@@ -49,14 +49,14 @@ final class SimulatedBroker {
             id: nodeID, name: "\(nodeID)", store: shard.store, peerAddress: "", clientAddress: "",
             managementAddress: "")
         let guest = UserRecord(name: "guest", passwordHash: PasswordHash(password: "guest", salt: 1))
-        wiring = NodeWiring(self, brokers: brokers, record: record, defaults: TopologyBootstrap(user: guest))
+        wiring = NodeWiring(self, gateways: gateways, record: record, defaults: TopologyBootstrap(user: guest))
         loop.planted.activeBug = process.simulation.plant?.brokerBug
         wiring.requests.planted = loop.planted
     }
 
     /// A random event loop that can take a client or a request now.
     func anyLoop() -> (gateway: GatewayLoop, executor: SimulatedLoop) {
-        let running = zip(wiring.brokers.accessors, executors).compactMap { accessor, executor in
+        let running = zip(wiring.gateways.accessors, executors).compactMap { accessor, executor in
             executor.isRunning ? accessor().map { ($0, executor) } : nil
         }
         return running[running.count == 1 ? 0 : Int(process.random.next(below: UInt64(running.count)))]
@@ -76,12 +76,12 @@ final class SimulatedBroker {
         }
     }
 
-    func readPiece(_ request: PieceRequest, of group: GroupID, _ answer: @escaping (PieceAnswer) -> Void) {
+    func readScanChunk(_ request: ScanChunkRequest, of group: GroupID, _ answer: @escaping (ScanChunkAnswer) -> Void) {
         lastPieceTicket += 1
         let (ticket, host) = (lastPieceTicket, process.shard(of: group))
-        pieceRequests[ticket] = answer
+        scanChunkRequests[ticket] = answer
         process.answer(host) { [unowned process] in
-            host.queues.readPiece(request, of: group, ticket: ticket, now: process.now)
+            host.queues.readScanChunk(request, of: group, ticket: ticket, now: process.now)
         }
     }
 
@@ -111,7 +111,7 @@ extension SimulatedBroker: NodeDelegate {
             }
             wiring.handle(event)
         }
-        for (ticket, answer) in queueOutput.pieces { pieceRequests.removeValue(forKey: ticket)?(answer) }
+        for (ticket, answer) in queueOutput.scanChunks { scanChunkRequests.removeValue(forKey: ticket)?(answer) }
     }
 
     func observe(_ event: NodeEvent) {

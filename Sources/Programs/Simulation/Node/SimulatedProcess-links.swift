@@ -15,7 +15,7 @@ extension SimulatedProcess {
         let peer = AuthenticatedPeer(
             simulated: remote.identity, cluster: remote.driver.peers.clusterID,
             features: level.bits & remote.level.bits,
-            found: remote.level >= ClusterFeature.returningStores.level ? remote.shard.histories.found : nil)
+            found: remote.level >= ClusterFeature.returningStores.level ? remote.shard.startHistories.found : nil)
         let refusal = driver.peers.refusal(of: peer)
         refused[remote.shard.store] = refusal == nil ? nil : remote.shard.incarnation
         if refusal.map({ $0.code != .retired && $0.known == nil }) ?? shard.rollbacks.suspects(remote.identity) {
@@ -32,7 +32,7 @@ extension SimulatedProcess {
         if let link = peerLinks[remote.node], link.other(than: self).shard.store != remote.shard.store,
             case .up = liveness.status(of: remote.node)
         {
-            return .twice(remote.node)
+            return .duplicateNode(remote.node)
         }
         guard let known = liveness.incarnation(of: remote.node), known > remote.shard.incarnation else { return nil }
         return .staleIncarnation(remote.identity, by: known)

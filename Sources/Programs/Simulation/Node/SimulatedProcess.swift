@@ -38,7 +38,7 @@ final class SimulatedProcess {
     private(set) var writer: SimulatedLogWriter!
     var reader: EntryReader<VirtualDisk>
     var liveness: NodeLiveness
-    /// The encoded `StoreReport` that the handshake of a peer link sends.
+    /// The encoded `DirectoryReport` that the handshake of a peer link sends.
     var bootstrap: Bytes
     var peerLinks: [NodeID: VirtualPeerLink] = [:]
     /// The process of each node with which this one last had a peer link.
@@ -65,7 +65,7 @@ final class SimulatedProcess {
 
     var log: NodeLog<VirtualDisk> { writer.log }
     /// The result of `check ready`.
-    var isReady: Bool { isAnnounced && shard.readiness.serviceObstacle == nil }
+    var isReady: Bool { isAnnounced && shard.readiness.serviceBlockingReason == nil }
     /// Differs for each process, so that a direct reply to an earlier process cannot reach a channel of this one.
     var secret: String { "secret\(startedAt.nanoseconds)" }
     var isAnnounced: Bool { broker.wiring.announcer.isAnnounced }
@@ -95,16 +95,16 @@ final class SimulatedProcess {
             services: [QueueService.self, MQTTStoreService.self],
             seed: self.random.next(), now: now)
         liveness = NodeLiveness(configuration: simulation.options.liveness, nodes: peers, now: now)
-        bootstrap = StoreReport(members: shard.founders).encoded()
+        bootstrap = DirectoryReport(members: shard.initialMembers).encoded()
         writer = SimulatedLogWriter(log, of: self)
         shard.workers.start(recovered) { worker in
             workers.append(SimulatedWorker(worker, of: self, seed: self.random.next()))
             return workers[workers.count - 1]
         }
         let volume = simulation.volume(of: node)
-        let directory = DirectoryFacts(on: disk, isCopy: volume.isCopy, isTrusted: volume.isTrusted)
+        let directory = DirectoryInfo(on: disk, isCopy: volume.isCopy, isTrusted: volume.isTrusted)
         driver = NodeDriver(shard, directory: directory, shell: self)
-        driver.knownStoresInterval = simulation.plan.load.knownStoresInterval
+        driver.peerLogPositionsInterval = simulation.plan.load.peerLogPositionsInterval
         broker = SimulatedBroker(self, seed: self.random.next())
         driver.delegate = broker
         clients = ClientPool(self, random: SeededRandom(seed: self.random.next()))
@@ -270,9 +270,11 @@ extension SimulatedProcess: NodeShell {
         }
     }
 
-    func save(_ knownStores: [StoreID: ProcessFrame]) {
+    func save(_ peerLogPositions: [StoreID: ProcessFrame]) {
         runFileJob { [unowned self] in
-            if (try? KnownStores.write(knownStores, to: disk)) == nil { simulation.coverage.add(.unsavedStores) }
+            if (try? PeerLogPositions.write(peerLogPositions, to: disk)) == nil {
+                simulation.coverage.add(.unsavedStores)
+            }
         }
     }
 
@@ -281,7 +283,7 @@ extension SimulatedProcess: NodeShell {
         thread(after: lastFileJob - now, job)
     }
 
-    func announce(_ report: StoreReport, cluster: ClusterID?) { bootstrap = report.encoded() }
+    func announce(_ report: DirectoryReport, cluster: ClusterID?) { bootstrap = report.encoded() }
     func publish(digests: [NodeID: UInt64]) { publishedDigests = digests }
 
     /// Replaces this process after the current pass of the loop.

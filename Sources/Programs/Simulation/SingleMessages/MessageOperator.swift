@@ -88,7 +88,7 @@ struct MessageOperator: SimulationComponent {
                 if let page = scan.page { done(page) }
                 return
             }
-            process.broker.readPiece(request, of: group) { [unowned process] answer in
+            process.broker.readScanChunk(request, of: group) { [unowned process] answer in
                 var next = scan
                 if (try? next.receive(answer)) != nil { advance(next, of: group, at: process, done) }
             }

@@ -101,8 +101,9 @@ struct ChaosRunCommand: AsyncParsableCommand {
         let offered = StormFaultKind.allCases.filter { $0 != .disconnect }
         guard !faults.isAll else {
             let hasRoot = Privileges.hasRoot
-            return offered.filter { (hasRoot || !$0.needsOwnDisk) && ($0 != .ring || (4...5).contains(nodes)) }.map(
-                RunFaultKind.node)
+            return offered.filter { (hasRoot || !$0.needsDedicatedDisk) && ($0 != .ring || (4...5).contains(nodes)) }
+                .map(
+                    RunFaultKind.node)
         }
         return faults.isNone ? [] : try validating { try RunFaultKind.named(in: faults, among: offered) }
     }
@@ -125,7 +126,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
         let environment = try output.begin(alsoWriting: [json])
         let status = try await reportingLocalFailures {
             let nodeFaults = try kinds().compactMap(\.stormKind)
-            if nodeFaults.contains(where: \.needsOwnDisk) {
+            if nodeFaults.contains(where: \.needsDedicatedDisk) {
                 try Privileges.requireRoot("disks can be filled, frozen or cut off")
             }
             Interruption.trap()
@@ -167,7 +168,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
             startup.relay = .on(latency: latency ?? 0)
         }
         _ = try await startup.run(on: cluster)
-        for node in cluster.members where kinds.contains(where: \.needsOwnDisk) { try await node.disk.create() }
+        for node in cluster.members where kinds.contains(where: \.needsDedicatedDisk) { try await node.disk.create() }
     }
 
     /// Whether the seed also determines the target nodes. Scripts that list only node faults rely on that.
@@ -228,8 +229,8 @@ struct ChaosRunCommand: AsyncParsableCommand {
 
     /// Prints and writes the review, and returns the exit status.
     private func conclude(_ review: RunReview, seed: UInt64, _ environment: RunEnvironment) throws -> Int32 {
-        let objections = review.objections(isStrict: strict, minimumFaults: minFaults)
-        let status = review.outcome.status == 0 && !objections.isEmpty ? 1 : review.outcome.status
+        let failureReasons = review.failureReasons(isStrict: strict, minimumFaults: minFaults)
+        let status = review.outcome.status == 0 && !failureReasons.isEmpty ? 1 : review.outcome.status
         // Scripts use a run without faults as a plain cluster, and read their command's output.
         let isPlainRun = faults?.isNone == true && review.faultCount == 0 && !asksForReview
         if !isPlainRun {
@@ -238,7 +239,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
             let options = faults?.isNone == true ? "" : " (\(options(seed: seed).joined(separator: " ")))"
             Output.warn("the command \(end) after \(review.faultCount.counted("fault"))\(options)")
         }
-        if !objections.isEmpty { Output.warn("the run has failed: \(objections.joined(separator: "; "))") }
+        if !failureReasons.isEmpty { Output.warn("the run has failed: \(failureReasons.joined(separator: "; "))") }
         let repetition = repetition(seed: seed)
         if let json {
             try ReportFile.write("\(review.json(seed: seed, exitCode: status, repetition: repetition))\n", to: json)

@@ -127,7 +127,7 @@ struct FillDiskCommand: LocalSubcommand {
                 try Interruption.wait(.milliseconds(200))
             }
         } cleanUp: { fault in
-            _ = try disk.removeBallast()
+            _ = try disk.removeFillerFile()
             Output.say(
                 "Node \(node.number): the ballast is gone after \(fault.elapsedText) s; "
                     + "\(disk.freeBytes >> 20) MiB are free."

@@ -56,7 +56,7 @@ struct ProbedCluster {
     }
 
     /// Whether every node's data is on a disk image, or can be moved to one.
-    var canCutPower: Bool { !members.contains(where: \.disk.isUsers) }
+    var canCutPower: Bool { !members.contains(where: \.disk.isUserMounted) }
 
     /// Returns what other commands have done to the cluster since the last call.
     var disturbances: @Sendable () -> [String] {

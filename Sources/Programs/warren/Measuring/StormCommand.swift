@@ -152,7 +152,7 @@ struct StormCommand: MeasuringCommand {
 
     private func availableFaults(on cluster: ProbedCluster) throws -> [StormFaultKind] {
         if let kinds = try namedKinds() {
-            if kinds.contains(where: \.needsOwnDisk) {
+            if kinds.contains(where: \.needsDedicatedDisk) {
                 try Privileges.requireRoot("disks can be filled, frozen or cut off")
             }
             return kinds
@@ -161,7 +161,7 @@ struct StormCommand: MeasuringCommand {
             return StormFaultKind.allCases.filter { !$0.isPowerCut || cluster.canCutPower }
         }
         Output.say("Leaving out the faults fill-disk, slow-disk, stall-disk, power and power-all, which need root.")
-        return StormFaultKind.allCases.filter { !$0.needsOwnDisk }
+        return StormFaultKind.allCases.filter { !$0.needsDedicatedDisk }
     }
 
     func measure() async throws -> Bool {

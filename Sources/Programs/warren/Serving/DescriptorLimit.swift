@@ -23,7 +23,7 @@ extension ServerConfiguration {
         let workers = ShardLayout(shards: shard.shards).workers
         let loops = broker.eventLoops + 3 * workers + ProcessInfo.processInfo.activeProcessorCount
         let files = Int(clamping: limits.rlim_cur)
-        let usable = files - DescriptorBudget.furtherPeers(limit: files, workers: workers)
+        let usable = files - DescriptorBudget.reserveForGrowth(limit: files, workers: workers)
         let capacity = DescriptorBudget.clients(limit: usable, loops: loops)
         if capacity < broker.connectionLimit {
             logger.warning(

@@ -216,7 +216,7 @@ struct LossReport {
         self.lost = lost
     }
 
-    var order: RecoveryOrder { .lost(lost, foundsEpoch: topology.isEnabled(.epochs)) }
+    var order: RecoveryOrder { .lost(lost, startsEpoch: topology.isEnabled(.epochs)) }
     /// The number of Raft groups that regain a quorum.
     var recoverable: Int { groups.count { $0.quorumState == .needsRecovery } }
     var isEmpty: Bool { groups.isEmpty }

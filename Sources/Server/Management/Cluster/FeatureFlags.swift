@@ -13,19 +13,22 @@ struct FeatureFlags {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("feature-flags") { _, _ in
             try await view.read { broker in
-                ClusterFeature.allCases.map { FeatureFlagView($0, broker.topology) } + FeatureFlagView.signs
+                ClusterFeature.allCases.map { FeatureFlagView($0, broker.topology) }
+                    + FeatureFlagView.compatibilityFlags
             }
         }
         group.put("feature-flags/:name/enable") { _, context in
             try context.principal.checkAdministrator()
             let name = try context.part("name")
-            if FeatureFlagView.signs.contains(where: { $0.name == name }) { return Response(status: .noContent) }
+            if FeatureFlagView.compatibilityFlags.contains(where: { $0.name == name }) {
+                return Response(status: .noContent)
+            }
             guard let feature = ClusterFeature(rawValue: name) else { throw HTTPError(.notFound) }
             try await view.read { broker in
                 guard !broker.topology.isEnabled(feature) else { return }
                 throw HTTPError(
                     .badRequest,
-                    message: broker.shard.obstacle(to: feature)
+                    message: broker.shard.blockingReason(to: feature)
                         ?? "all nodes support '\(name)'; it will be enabled shortly"
                 )
             }
@@ -56,7 +59,7 @@ package struct FeatureFlagView: ResponseEncodable {
     }
 
     /// RabbitMQ's flags that libraries such as NServiceBus check to decide whether a broker is new enough.
-    static let signs = [
+    static let compatibilityFlags = [
         FeatureFlagView(sign: "quorum_queue", "Queues of type quorum"),
         FeatureFlagView(sign: "stream_queue", "Queues of type stream"),
     ]

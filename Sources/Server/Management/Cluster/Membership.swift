@@ -50,7 +50,7 @@ struct Membership {
             let name = try context.part("name")
             try await view.propose { broker in
                 let node = try Membership.node(named: name, broker)
-                guard let store = broker.shard.clusterStore(of: node) else { throw HTTPError(.notFound) }
+                guard let store = broker.shard.registeredDirectory(of: node) else { throw HTTPError(.notFound) }
                 return .forgetNode(node, store)
             }.check()
             return Response(status: .noContent)

@@ -100,7 +100,7 @@ extension NodeView {
 
     /// How long a node may take to visit its queues, in microseconds.
     private static func scanTime(of node: NodeID, in topology: Topology) -> Int {
-        guard topology.groupCount >= ScanLanes.leastQueues else { return 0 }
+        guard topology.groupCount >= ScanLanes.minQueueCount else { return 0 }
         return ScanLanes.peerWaitSeconds * 1_000_000 + topology.replicaCount(on: node) * microsecondsPerQueue
     }
 

@@ -62,7 +62,7 @@ package struct BootDefinitions: Sendable {
     }
 
     /// The user that replaces the default user in a new cluster; nil if the definitions grant nobody access.
-    package var founder: TopologyBootstrap? { definitions.founder }
+    package var initialUser: TopologyBootstrap? { definitions.initialUser }
 
     /// Imports the definitions, or waits until another node has done so, and then admits clients.
     ///
@@ -143,8 +143,9 @@ package struct BootDefinitions: Sendable {
         try await view.read { [file, definitions] broker in
             let topology = broker.topology
             // Objects that exist before the bootstrap completes come from an earlier attempt at this import.
-            let isPartlyThere = topology.isBootstrapped && definitions.isPartlyThere(in: topology)
-            return DefinitionsRecord(of: broker.nodeID, in: topology).verdict(on: file, isPartlyThere: isPartlyThere)
+            let isPartlyImported = topology.isBootstrapped && definitions.isPartlyImported(in: topology)
+            return DefinitionsRecord(of: broker.nodeID, in: topology).verdict(
+                on: file, isPartlyImported: isPartlyImported)
         }
     }
 

@@ -96,7 +96,7 @@ struct DefinitionsImport {
         steps.enumerated().compactMap { number, step in
             do {
                 guard let command = try step.command(broker, number: number, &refusals) else { return nil }
-                guard command.isReadable else {
+                guard command.isDecodable else {
                     throw HTTPError(.badRequest, message: "a name or value is too long, or has too many items")
                 }
                 return Change(step: step, batch: batch, command: command)
@@ -168,7 +168,7 @@ extension DefinitionStep {
 
 extension TopologyCommand {
     /// Whether nodes can decode the command, which fails if a name or value exceeds its size limit.
-    var isReadable: Bool {
+    var isDecodable: Bool {
         var writer = ByteWriter()
         TopologyRequest(id: .none, command: self).encode(into: &writer)
         return writer.withUnsafeBytes { (try? TopologyRequest.validate($0)) != nil }

@@ -82,7 +82,7 @@ extension DefinitionsReader {
     /// A definition that cannot run is kept, so that a file with an unsupported shovel can still be imported.
     private mutating func readLink(_ id: LinkName, _ item: JSON) throws {
         let value = (item["value"] ?? .null).topologyValue
-        guard KeptDefinitions.parameter(id.parameter(value)).isReadable else {
+        guard KeptDefinitions.parameter(id.parameter(value)).isDecodable else {
             throw HTTPError(.badRequest, message: "a name or value is too long, or has too many items")
         }
         let problem = id.problem(with: value)

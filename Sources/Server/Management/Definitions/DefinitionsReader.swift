@@ -201,7 +201,7 @@ struct DefinitionsReader {
         let known = DefinitionsDocument.members.union(DefinitionsSection.allCases.map(\.rawValue))
         return document.filter { !known.contains($0.key) }.sorted { $0.key < $1.key }.compactMap { name, value in
             let command = KeptDefinitions.member(name, value)
-            guard command.isReadable else {
+            guard command.isDecodable else {
                 unknownFields.insert("'\(name)' of the document")
                 return nil
             }

@@ -55,9 +55,9 @@ package struct DefinitionsRecord: Hashable, Sendable {
     }
 
     /// - Parameter isPartlyThere: whether the cluster has any object that the file defines.
-    package func verdict(on file: File, isPartlyThere: Bool) -> Verdict {
+    package func verdict(on file: File, isPartlyImported: Bool) -> Verdict {
         if own.contains(file) || newest == .string(file.checksum) { return .known }
-        return newest == nil && own.isEmpty && isPartlyThere ? .unclear : .new
+        return newest == nil && own.isEmpty && isPartlyImported ? .unclear : .new
     }
 
     /// The commands that record the start of an import, so that an interrupted import is retried and not skipped.
@@ -87,7 +87,7 @@ package struct DefinitionsRecord: Hashable, Sendable {
 extension ImportedDefinitions {
     /// Whether the cluster has any of the document's users, policies, exchanges or queues. Virtual hosts do not count,
     /// because most documents name the default one.
-    package func isPartlyThere(in topology: Topology) -> Bool {
+    package func isPartlyImported(in topology: Topology) -> Bool {
         stages.joined().contains { step in
             switch step.change {
             case .put(.putUser(let user)), .user(let user): topology.user(user.name) != nil

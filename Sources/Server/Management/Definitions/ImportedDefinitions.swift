@@ -55,7 +55,7 @@ package struct ImportedDefinitions: Hashable, Sendable {
     }
 
     /// The first user who is granted access to a virtual host, if any. It replaces a new cluster's default user.
-    package var founder: TopologyBootstrap? {
+    package var initialUser: TopologyBootstrap? {
         var users: [String: UserRecord] = [:]
         for step in stages.joined() {
             switch step.change {

@@ -8,7 +8,7 @@ import QuorumQueue
 import Replication
 
 /// One of a queue's longest or blocked message groups. Other releases depend on the field names.
-package struct MessageGroupFacts: Codable, Sendable {
+package struct MessageGroupInfo: Codable, Sendable {
     private static let shownLength = 60
 
     /// The key as `text(ofKey:)` shows it; nil if it is unknown or the user may not read it.
@@ -50,7 +50,7 @@ struct MessageGroupsRequest: NodeRequest {
 
     struct Found: Codable, Sendable {
         var queue: UInt64
-        var groups: [MessageGroupFacts]
+        var groups: [MessageGroupInfo]
     }
 
     /// The Raft groups of the queues.
@@ -64,14 +64,14 @@ struct MessageGroupsRequest: NodeRequest {
         let notable = try await view.inSlices(queues) { queue, broker -> NotableGroups? in
             let id = GroupID(queue)
             guard broker.status(of: id)?.leader == broker.nodeID else { return nil }
-            return broker.withShard(of: id) { $0.queues.notableGroups(of: id, limit: QueueFacts.namedGroups) }
+            return broker.withShard(of: id) { $0.queues.notableGroups(of: id, limit: QueueDiagnosisInput.namedGroups) }
         }
         var answer: [Found] = []
         for case (let queue, let lists?) in zip(queues, notable) {
-            var groups: [MessageGroupFacts] = []
+            var groups: [MessageGroupInfo] = []
             var seen: Set<UInt32> = []
             for group in lists.parked + lists.blocked + lists.longest where seen.insert(group.id).inserted {
-                var info = MessageGroupFacts(
+                var info = MessageGroupInfo(
                     key: nil, waiting: group.waiting, unacknowledged: group.unacknowledged, retrying: group.retrying,
                     parked: group.parked)
                 info.isKeyless = group.id == MessageGroup.keyless
@@ -98,7 +98,7 @@ extension NodeView {
                 return lookup
             }
             switch lookup {
-            case .found(let key): return MessageGroupFacts.text(ofKey: key.toArray())
+            case .found(let key): return MessageGroupInfo.text(ofKey: key.toArray())
             case .missing: return nil
             case .reading: try await pause(for: .milliseconds(5))
             }

@@ -72,7 +72,7 @@ struct QueueDiagnoses {
                 queue.messageGroups = try await namedGroups(of: record, for: context.principal)
             }
             let shared = try await view.read { ClusterStatus($0) }
-            let history = await view.keeper.history
+            let history = await view.metricsHistory.history
             try await decideLosses(around: [record], [queue], history, for: context.principal)
             let findings = diagnosisInfo(of: record, queue, shared, history, context.principal).findings.map(
                 FindingView.init)
@@ -85,7 +85,7 @@ struct QueueDiagnoses {
     /// Adds the most serious finding to each item of a page of the queue list.
     func add(to items: [JSON], for principal: Principal) async throws -> [JSON] {
         let shared = try await view.read { ClusterStatus($0) }
-        let history = await view.keeper.history
+        let history = await view.metricsHistory.history
         let found = items.indices.compactMap { index in
             shared.topology.queue(items[index]["name"]?.string ?? "", vhost: items[index]["vhost"]?.string ?? "")
                 .map { (index: index, record: $0) }
@@ -105,7 +105,7 @@ struct QueueDiagnoses {
     }
 
     /// The longest and the blocked groups. Their keys are message content, and need the read permission on the queue.
-    private func namedGroups(of queue: QueueRecord, for principal: Principal) async throws -> [MessageGroupFacts] {
+    private func namedGroups(of queue: QueueRecord, for principal: Principal) async throws -> [MessageGroupInfo] {
         try await view.decide(for: principal, in: queue.vhost) { access, _ in
             _ = access.allows(.read, queue: queue.name)
         }
@@ -154,7 +154,7 @@ struct QueueDiagnoses {
     private func diagnosisInfo(
         of record: QueueRecord, _ queue: QueueView, _ shared: ClusterStatus, _ history: ClusterHistory,
         _ principal: Principal
-    ) -> QueueFacts {
+    ) -> QueueDiagnosisInput {
         let topology = shared.topology
         func name(_ node: NodeID) -> String { Nodes.name(of: node, in: topology) }
         func since(_ kind: Mark.Kind, _ node: NodeID, _ name: String = "") -> Int? {
@@ -168,7 +168,7 @@ struct QueueDiagnoses {
         func markedLoss(of node: NodeID) -> Int? {
             ["", name(shared.node)].compactMap { since(.lost, node, $0) }.max()
         }
-        var info = QueueFacts(now: shared.now)
+        var info = QueueDiagnosisInput(now: shared.now)
         let voters = topology.voters(among: record.holders)
         info.members = voters.count
         info.lostReplicas = voters.filter { topology.isReplicaLost(ofQueue: record.id, on: $0) }.map(name)
@@ -190,7 +190,7 @@ struct QueueDiagnoses {
     /// The queue's blocked dead letters, with their routing key only if the user may read such messages.
     private static func blockage(
         of queue: QueueView, in topology: Topology, for principal: Principal
-    ) -> QueueFacts.Blockage? {
+    ) -> QueueDiagnosisInput.Blockage? {
         guard var blockage = queue.blockedLetters, let record = topology.queue(queue.name, vhost: queue.vhost),
             case .string(let exchange)? = topology.effectiveArguments(of: record)["dead-letter-exchange"]
         else { return nil }
@@ -203,7 +203,7 @@ struct QueueDiagnoses {
     /// Recent unroutable traffic at the queue's source exchanges, or in its whole virtual host if it has no bindings.
     private static func losses(
         around queue: QueueRecord, in topology: Topology, _ history: ClusterHistory, for principal: Principal
-    ) -> [QueueFacts.Loss] {
+    ) -> [QueueDiagnosisInput.Loss] {
         guard let end = history.times?.upperBound else { return [] }
         let bindings = topology.bindings(destination: .queue(queue.name), vhost: queue.vhost)
         var keys = Dictionary(grouping: bindings) { Bytes($0.source) }
@@ -214,17 +214,17 @@ struct QueueDiagnoses {
         }
         return keys.compactMap { exchange, keys in
             let series = history[.exchange(vhost: Bytes(queue.vhost), name: exchange)]
-            guard let key = series.lostKey else { return nil }
+            guard let key = series.unroutableKey else { return nil }
             let points = series.points
             guard let run = points.lastRun(of: .unroutable, pause: 60), end - run.end <= 60 else { return nil }
             let rate = points.rate(of: .unroutable, at: end)
             let name = String(decoding: exchange)
             // A routing key is message data, so only users who could bind a queue to it may see it.
             let mayRead = principal.mayRead(key: key, exchange: name, vhost: queue.vhost, topology)
-            return QueueFacts.Loss(
+            return QueueDiagnosisInput.Loss(
                 exchange: name,
                 rate: rate > 0 ? rate : Double(run.count) / Double(end - run.start),
-                since: run.start, lostKey: mayRead ? key : nil, keys: keys)
+                since: run.start, unroutableKey: mayRead ? key : nil, keys: keys)
         }
     }
 }
@@ -244,7 +244,7 @@ extension Principal {
     }
 }
 
-extension QueueFacts {
+extension QueueDiagnosisInput {
     fileprivate mutating func setStatistics(_ queue: QueueView) {
         hasLeader = queue.leader != nil
         ready = queue.messages_ready ?? 0
@@ -272,7 +272,7 @@ extension QueueFacts {
             redelivered: statistics["redeliver_details"]?.rate ?? 0,
             acknowledged: (statistics["settle_details"] ?? statistics["ack_details"])?.rate ?? 0,
             ready: queue.messages_ready_details.rate)
-        for statistic in SampledFigure.Owner.queue.figures where statistic.group == "messages_ended" {
+        for statistic in SampledStatistic.Owner.queue.statistics where statistic.group == "messages_ended" {
             removals[statistic.measures[0]] = UInt64(clamping: queue.messages_ended?[statistic.name]?.integer ?? 0)
         }
     }

@@ -14,11 +14,11 @@ struct BodyAdmission: RouterMiddleware {
         next: (Request, ManagementContext) async throws -> Response
     ) async throws -> Response {
         guard request.method != .get, request.method != .head else { return try await next(request, context) }
-        let share = BodyShare(of: budget, user: context.principal.name) { [context] in
+        let share = BodyQuota(of: budget, user: context.principal.name) { [context] in
             try await checkPermission(for: request, context)
         }
         var context = context
-        context.bodyShare = share
+        context.bodyQuota = share
         do {
             let response = try await next(request, context)
             await share.end()
@@ -52,6 +52,6 @@ extension NodeView {
     /// The number of JSON values that fit into the memory limit divided by `parts`.
     func valueLimit(dividingMemoryBy parts: UInt64 = 1) async throws -> Int {
         let memory = try await read { broker in broker.loop?.alarms.resources(of: broker.nodeID)?.limits.memory }
-        return max(Request.usualValueLimit, Int(clamping: (memory ?? .max) / parts) / BodyShare.bytesPerValue)
+        return max(Request.usualValueLimit, Int(clamping: (memory ?? .max) / parts) / BodyQuota.bytesPerValue)
     }
 }

@@ -5,7 +5,7 @@
 actor BodyBudget {
     private static let total = 12 << 20
     /// Requests that need more than this may use only two thirds of the budget.
-    static let modestNeed = 1 << 20
+    static let smallRequestLimit = 1 << 20
 
     private var used = 0
     /// The user whose request may exceed the budget now.
@@ -16,7 +16,7 @@ actor BodyBudget {
 
     /// - Returns: false if the request has to wait for its turn instead.
     func take(_ bytes: Int, ofNeed need: Int) -> Bool {
-        guard used + bytes <= (need <= Self.modestNeed ? Self.total : Self.total / 3 * 2) else { return false }
+        guard used + bytes <= (need <= Self.smallRequestLimit ? Self.total : Self.total / 3 * 2) else { return false }
         used += bytes
         return true
     }

@@ -59,10 +59,10 @@ extension JSON {
     }
 
     /// Whether all object keys fit AMQP's 255 bytes. Encoding would truncate longer ones.
-    var hasNames: Bool {
+    var hasValidKeyLengths: Bool {
         switch self {
-        case .object(let members): members.allSatisfy { $0.key.utf8.count <= 255 && $0.value.hasNames }
-        case .array(let elements): elements.allSatisfy(\.hasNames)
+        case .object(let members): members.allSatisfy { $0.key.utf8.count <= 255 && $0.value.hasValidKeyLengths }
+        case .array(let elements): elements.allSatisfy(\.hasValidKeyLengths)
         default: true
         }
     }

@@ -58,7 +58,7 @@ extension BasicProperties {
         }
         switch name {
         case "headers":
-            guard let table = value.fieldTable, value.hasNames else {
+            guard let table = value.fieldTable, value.hasValidKeyLengths else {
                 throw refuse("an object with keys of at most 255 bytes")
             }
             headers = table

@@ -95,7 +95,7 @@ extension HTTPError {
 
 extension Refusal {
     /// The shorter error that routes without a channel return for this refusal.
-    var terse: any Error {
+    var shortError: any Error {
         switch self {
         case .noMetadata: ProposeFailure.unavailable
         case .forbidden: Refusals.accessRefused

@@ -19,7 +19,7 @@ extension Request {
     ) async throws -> [UInt8] {
         let announced = headers[.contentLength].flatMap { Int($0) }
         let size = announced ?? limit
-        let quota = size > BodyShare.freeBytes ? context.bodyShare : nil
+        let quota = size > BodyQuota.freeBytes ? context.bodyQuota : nil
         if announced != nil { try await quota?.grow(toBytes: 0) }
         @Sendable func read() async throws -> [UInt8] {
             var bytes: [UInt8] = []
@@ -28,7 +28,7 @@ extension Request {
                 guard max(size, total) <= limit else {
                     throw HTTPError(.contentTooLarge, message: "\(refusal) \(limit) bytes")
                 }
-                if let quota, total > BodyShare.freeBytes {
+                if let quota, total > BodyQuota.freeBytes {
                     try await quota.grow(toBytes: total)
                     bytes.reserveCapacity(size)
                 }
@@ -37,9 +37,9 @@ extension Request {
             return bytes
         }
         let bytes = if let quota { try await quota.supervise(read) } else { try await read() }
-        let values = BodyShare.mostValues(in: bytes, limit: valueLimit)
-        if bytes.count > BodyShare.freeBytes || values > BodyShare.freeValues {
-            try await context.bodyShare?.grow(toBytes: bytes.count, values: values)
+        let values = BodyQuota.valueCountBound(in: bytes, limit: valueLimit)
+        if bytes.count > BodyQuota.freeBytes || values > BodyQuota.freeValues {
+            try await context.bodyQuota?.grow(toBytes: bytes.count, values: values)
         }
         try await context.confirmPrincipal()
         return bytes

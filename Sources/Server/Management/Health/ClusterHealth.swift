@@ -108,7 +108,7 @@ struct ClusterHealth {
             leaderless: Array(queues.leaderless.prefix(ClusterHealth.namedQueues)),
             incomplete_replicas: Array(incomplete.prefix(ClusterHealth.namedQueues)),
             unstarted_links: UnstartedLinks(in: topology, for: principal), failed_links: try await failedLinks,
-            dropping_queues: DroppingQueues(await view.keeper.history, in: topology, for: principal),
+            dropping_queues: DroppingQueues(await view.metricsHistory.history, in: topology, for: principal),
             parked_queues: try await parked, zone_critical_queues: ZoneCriticalQueues(in: topology, for: principal),
             metadata_critical_zones: zones.isEmpty ? nil : zones,
             configuration_faults: principal.seesEverything

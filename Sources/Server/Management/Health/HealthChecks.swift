@@ -28,7 +28,8 @@ struct HealthChecks {
             }
             // Wait for an election to finish, so that a load balancer does not take the node out of service for it.
             let limit = Instant.now + HealthChecks.electionLimit
-            while Instant.now < limit, try await view.read({ NotReadyReason($0)?.obstacle.isTransient ?? false }) {
+            while Instant.now < limit, try await view.read({ NotReadyReason($0)?.blockingReason.isTransient ?? false })
+            {
                 try await Task.sleep(for: .milliseconds(50))
             }
             return try await view.read { HealthVerdict(readinessOf: $0) }

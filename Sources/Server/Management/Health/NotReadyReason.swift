@@ -7,14 +7,14 @@ import Topology
 
 /// Why this node fails its readiness check.
 package struct NotReadyReason: Hashable, Sendable {
-    package var obstacle: ServiceObstacle
+    package var blockingReason: ServiceBlockingReason
     /// The nodes to which this node has no peer link.
     package var unlinked: [String]
     /// The nodes that have a peer link but whose heartbeats do not arrive.
     package var silent: [String]
 
-    package init(_ obstacle: ServiceObstacle, unlinked: [String] = [], silent: [String] = []) {
-        self.obstacle = obstacle
+    package init(_ blockingReason: ServiceBlockingReason, unlinked: [String] = [], silent: [String] = []) {
+        self.blockingReason = blockingReason
         self.unlinked = unlinked
         self.silent = silent
     }
@@ -22,13 +22,15 @@ package struct NotReadyReason: Hashable, Sendable {
     /// Returns nil if the node is ready. Maintenance mode is not considered here.
     init?(_ broker: NodeBroker) {
         let shard = broker.shard
-        let hasSpecificReason = broker.isReady || shard.trustKeeper.obstacle != nil
-        guard let obstacle = hasSpecificReason ? shard.readiness.serviceObstacle : .metadataBehind else { return nil }
+        let hasSpecificReason = broker.isReady || shard.trustKeeper.blockingReason != nil
+        guard let blockingReason = hasSpecificReason ? shard.readiness.serviceBlockingReason : .metadataBehind else {
+            return nil
+        }
         func names(_ isIncluded: (NodeID) -> Bool) -> [String] {
             shard.peerNodes.filter(isIncluded).map { Nodes.name(of: $0, in: broker.topology) }
         }
         self.init(
-            obstacle, unlinked: names { !shard.isLinked($0) },
+            blockingReason, unlinked: names { !shard.isLinked($0) },
             silent: names { shard.isLinked($0) && !shard.isUp($0) })
     }
 }
@@ -46,7 +48,7 @@ extension NotReadyReason: CustomStringConvertible {
     }
 
     private var reason: String {
-        switch obstacle {
+        switch blockingReason {
         case .metadataBehind: "the node has not caught up with the cluster's metadata"
         case .noMetadataLeader: "the node cannot reach a leader for the cluster's metadata"
         case .notTakenIn: "the cluster has not admitted the node's data directory yet"
@@ -101,7 +103,7 @@ extension HealthVerdict {
         }
         let notReady = NotReadyReason(broker)
         self.init(notReady?.description)
-        guard case .refilling(let progress) = notReady?.obstacle else { return }
+        guard case .refilling(let progress) = notReady?.blockingReason else { return }
         let stuck = (progress.orphans + progress.pairs).prefix(HealthVerdict.namedQueues)
         if !stuck.isEmpty { queues = stuck.compactMap { broker.topology.queue(group: $0) }.map { Component($0) } }
     }

@@ -30,7 +30,7 @@ struct Failovers {
         group.get("warren/failovers") { _, context in
             try context.principal.checkMonitor()
             let topology = try await view.read { $0.topology }
-            return await view.keeper.history.failovers.incidents.map { failover in
+            return await view.metricsHistory.history.failovers.incidents.map { failover in
                 let stages = failover.stages
                 let isNamed = !failover.queue.isEmpty
                 return FailoverView(

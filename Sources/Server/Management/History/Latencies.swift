@@ -29,7 +29,7 @@ struct Latencies {
                 guard let node = topology.nodes.first(where: { $0.name == name }) else { throw HTTPError(.notFound) }
                 return Subject.node(node.id)
             }
-            let history = await view.keeper.history
+            let history = await view.metricsHistory.history
             let times = history.times.map { range.times(within: $0) } ?? []
             return zip(times.dropFirst(), history[subject ?? .cluster].points.latencies(between: times)).map {
                 Sample(

@@ -29,7 +29,7 @@ struct Marks {
                 guard let record = topology.queue(String(name), vhost: vhost) else { throw HTTPError(.notFound) }
                 return record
             }
-            let history = await view.keeper.history
+            let history = await view.metricsHistory.history
             let age = min(max(request.query.get("age", as: Int.self) ?? ClusterHistory.span, 0), ClusterHistory.span)
             let first = (history.times?.upperBound ?? 0) - age
             let declared = queue.map { Int(clamping: $0.createdAt.milliseconds / 1_000) } ?? 0

@@ -17,7 +17,7 @@ struct MissedReportsRequest: NodeRequest {
     var gaps: ReportLog.Gaps
 
     func answer(_ view: NodeView) async throws -> [Item] {
-        await view.keeper.history.reports.reports(filling: gaps, byteLimit: HistoryKeeper.partSize).map {
+        await view.metricsHistory.history.reports.reports(filling: gaps, byteLimit: MetricsHistoryKeeper.partSize).map {
             Item(node: $0.node.rawValue, end: $0.end, report: Data($0.encoded))
         }
     }

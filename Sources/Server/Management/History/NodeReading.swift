@@ -12,7 +12,7 @@ struct NodeReading: Sendable {
     struct Clients: Sendable {
         var traffic: MessageTraffic
         var virtualHosts: [Bytes: VirtualHostTraffic]
-        var exchanges: [ExchangeTally]
+        var exchanges: [ExchangeCounts]
         var connections: [ConnectionBytes]
         var confirmTimes: BucketHistogram
     }
@@ -45,7 +45,7 @@ extension NodeView {
             [
                 NodeReading.Clients(
                     traffic: loop.traffic, virtualHosts: loop.trafficByVirtualHost,
-                    exchanges: loop.takeExchangeTallies(), connections: loop.connectionBytes(),
+                    exchanges: loop.takeExchangeCounts(), connections: loop.connectionBytes(),
                     confirmTimes: loop.statistics.confirmTimes)
             ]
         }) { broker, loops in

@@ -58,7 +58,7 @@ struct Reporter: Sendable {
             Report.Entry(
                 .exchange(vhost: tally.vhost, name: tally.name),
                 Readings([.published: tally.published, .routed: tally.routed, .unroutable: tally.unroutable]),
-                lostKey: tally.unroutableKey)
+                unroutableKey: tally.unroutableKey)
         }
         if reading.isMetadataCurrent, generation != reading.topology.generation {
             generation = reading.topology.generation
@@ -139,8 +139,8 @@ struct Reporter: Sendable {
         var readings = Readings([
             .ready: UInt64(clamping: queue.ready), .unacknowledged: UInt64(clamping: queue.unacknowledged),
             .consumers: UInt64(clamping: queue.consumers), .acknowledged: more(\.acknowledged),
-            .expired: ended(.expired), .rejected: ended(.rejected), .beyondLimit: ended(.maxlen),
-            .failedTooOften: ended(.deliveryLimit), .purged: more(\.removals.purged), .elections: elections,
+            .expired: ended(.expired), .rejected: ended(.rejected), .beyondLengthLimit: ended(.maxlen),
+            .beyondDeliveryLimit: ended(.deliveryLimit), .purged: more(\.removals.purged), .elections: elections,
         ])
         readings[.dropped] = more { $0.removals.dropped[.maxlen] + $0.removals.dropped[.deliveryLimit] }
         for statistic in MessageStatistic.ofQueues { readings[statistic.measure] = more(statistic.count) }

@@ -4,7 +4,7 @@ package import ManagementFormat
 /// The sample times that a request selects with RabbitMQ's `NAME_age` and `NAME_incr`, both in seconds.
 package struct SampleRange: Hashable, Sendable {
     /// The maximum number of samples per statistic.
-    package static let mostSamples = 500
+    package static let maxSamples = 500
 
     private var age: Int
     private var step: Int
@@ -20,7 +20,7 @@ package struct SampleRange: Hashable, Sendable {
 
     /// The sample times within `known`: ascending multiples of the increment, up to the latest one. The step is widened
     /// if more than `limit` samples would follow the first.
-    package func times(within known: ClosedRange<Int>, limit: Int = mostSamples) -> [Int] {
+    package func times(within known: ClosedRange<Int>, limit: Int = maxSamples) -> [Int] {
         let step = step(limit: limit)
         let last = known.upperBound / step * step
         return stride(from: last, through: max(last - age, known.lowerBound), by: -step).reversed()
@@ -29,7 +29,7 @@ package struct SampleRange: Hashable, Sendable {
     /// The sample times of the whole range, including those without data, as in RabbitMQ.
     ///
     /// - Parameter roundsUp: ends at the next multiple of the increment instead of the previous one.
-    package func times(endingAt now: Int, roundsUp: Bool, limit: Int = mostSamples) -> [Int] {
+    package func times(endingAt now: Int, roundsUp: Bool, limit: Int = maxSamples) -> [Int] {
         times(within: 0...now + (roundsUp ? step(limit: limit) - 1 : 0), limit: limit)
     }
 

@@ -24,19 +24,19 @@ enum SampledAnswer<Value: Encodable & Sendable>: ResponseEncodable, QueriedAnswe
 
 extension NodeView {
     /// The maximum number of samples per response. A long list gets fewer per statistic.
-    private static let mostSamples = 100_000
+    private static let maxSamples = 100_000
 
     /// - Parameters:
     /// - vhosts: the virtual hosts that the response covers; nil for the whole cluster.
     /// - make: builds the response. It receives the list query and may apply it; see `QueriedAnswer`.
     func sampled<Value: Encodable & Sendable>(
-        _ owner: SampledFigure.Owner, for request: Request, vhosts: [String]? = nil,
+        _ owner: SampledStatistic.Owner, for request: Request, vhosts: [String]? = nil,
         _ make: (ListQuery) async throws -> Value
     ) async throws -> SampledAnswer<Value> {
         var query = try ListQuery(request)
         let parameters = request.query
         let columns = query.columns
-        let wanted = owner.figures.compactMap { statistic in
+        let wanted = owner.statistics.compactMap { statistic in
             let name = statistic.family.rawValue
             let age = parameters["\(name)_age"[...]]
             let increment = parameters["\(name)_incr"[...]]
@@ -44,7 +44,7 @@ extension NodeView {
                 (statistic, $0)
             }
         }.filter { statistic, _ in statistic.isAmong(columns) }
-        guard keeper.isOn, !wanted.isEmpty else { return .plain(try await make(query)) }
+        guard metricsHistory.isOn, !wanted.isEmpty else { return .plain(try await make(query)) }
         // Samples are looked up by name, so the columns are selected only after adding them.
         query.columns = []
         let value = try await make(query)
@@ -60,18 +60,19 @@ extension NodeView {
 
     /// - Parameter isPadded: all times of the range get a sample, with 0 where nothing is known, as in RabbitMQ.
     private func add(
-        _ wanted: [(SampledFigure, SampleRange)], to items: [JSON], of owner: SampledFigure.Owner, vhosts: [String]?,
+        _ wanted: [(SampledStatistic, SampleRange)], to items: [JSON], of owner: SampledStatistic.Owner,
+        vhosts: [String]?,
         isPadded: Bool
     ) async throws -> [JSON] {
-        let history = await keeper.history
+        let history = await metricsHistory.history
         guard isPadded || history.times != nil, !items.isEmpty else { return items }
         let now = try await read { Int(clamping: $0.commonMilliseconds(at: .now, WallClock()) / 1_000) }
         let known = history.times ?? now...now
-        let limit = min(max(NodeView.mostSamples / (items.count * wanted.count), 1), SampleRange.mostSamples)
+        let limit = min(max(NodeView.maxSamples / (items.count * wanted.count), 1), SampleRange.maxSamples)
         // Nodes and connections are each reported by one node, so their samples do not depend on a majority.
         let ranges = isPadded || owner == .node || owner == .connection ? [] : Set(wanted.map(\.1))
         let allTimes = Set(ranges.flatMap { $0.times(within: known, limit: limit) })
-        let unknown = allTimes.isEmpty ? [] : allTimes.subtracting(history.witnessed(allTimes.sorted()))
+        let unknown = allTimes.isEmpty ? [] : allTimes.subtracting(history.reportedByMajority(allTimes.sorted()))
         return zip(items, try await sources(of: items, owner, vhosts: vhosts, in: history)).map { item, source in
             guard let source else { return item }
             let first = min(max(known.lowerBound, source.began - ClusterHistory.interval), known.upperBound)
@@ -103,7 +104,7 @@ extension NodeView {
 
     /// Finds the time series of each item; nil for an item that no longer exists.
     private func sources(
-        of items: [JSON], _ owner: SampledFigure.Owner, vhosts: [String]?, in history: ClusterHistory
+        of items: [JSON], _ owner: SampledStatistic.Owner, vhosts: [String]?, in history: ClusterHistory
     ) async throws -> [Source?] {
         let topology = try await read { $0.topology }
         var connections: [String: Extract] = [:]
@@ -141,7 +142,7 @@ extension NodeView {
     }
 }
 
-extension SampledFigure {
+extension SampledStatistic {
     /// Whether `columns` selects this statistic's `…_details` field.
     fileprivate func isAmong(_ columns: [[String]]) -> Bool {
         let path = (group.map { [$0] } ?? []) + [name + "_details"]
@@ -160,7 +161,7 @@ extension SampledFigure {
         let details = JSON(samples: zip(times, values).map { ($0, $1) }, rate: members[name + "_details"]?["rate"])
         members = members.setting(name + "_details", to: details)
         // Only counters are filled in from samples. A missing gauge means that its node is down.
-        if members[name] == nil, !measures.contains(where: \.isLevel) {
+        if members[name] == nil, !measures.contains(where: \.isGauge) {
             members = members.setting(name, to: .integer(Int64(clamping: values.last ?? 0)))
         }
         return group.map { item.setting($0, to: members) } ?? members

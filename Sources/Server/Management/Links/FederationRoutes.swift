@@ -91,7 +91,7 @@ struct FederationRoutes {
         if case .federation(let upstream) = plan.definition, id.kind == .queue {
             members["consumer_tag"] = .string(upstream.consumerTag ?? "federation-link-\(id.upstream)")
         }
-        members["status"] = .string(status.state.federationWord)
+        members["status"] = .string(status.state.federationStateName)
         if status.state == .failed { members["error"] = .string(status.reason ?? "") }
         members["uri"] = .string(status.sourceURI)
         return .object(members)

@@ -16,7 +16,7 @@ struct LinkChanges {
     ///
     /// - Parameter isPaused: nil to keep the current state.
     func put(_ id: LinkName, _ json: JSON, isPaused: Bool?, by principal: Principal) async throws -> Response {
-        guard json.hasNames else { throw Refusals.validationFailed("a key is longer than 255 bytes") }
+        guard json.hasValidKeyLengths else { throw Refusals.validationFailed("a key is longer than 255 bytes") }
         let value = json.topologyValue
         // The URIs may name virtual hosts other than the one in the path.
         try await view.decideVirtualHosts(for: principal)

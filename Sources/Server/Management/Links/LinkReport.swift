@@ -40,7 +40,7 @@ struct LinkReport: Codable, Sendable {
 
 extension LinkStatus.State {
     /// RabbitMQ's name for a shovel's state. A shovel that its destination blocks is still `running`.
-    var shovelWord: String {
+    var shovelStateName: String {
         switch self {
         case .starting, .paused: rawValue
         case .running, .standby, .refused, .blocked: "running"
@@ -49,7 +49,7 @@ extension LinkStatus.State {
     }
 
     /// RabbitMQ's name for a federation link's state.
-    var federationWord: String { self == .failed ? "error" : shovelWord }
+    var federationStateName: String { self == .failed ? "error" : shovelStateName }
 }
 
 /// What the reachable nodes report about their links.

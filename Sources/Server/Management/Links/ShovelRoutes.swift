@@ -84,8 +84,8 @@ struct ShovelRoutes {
         members["name"] = .string(id.name)
         members["type"] = .string(id.shovelType)
         if id.isStatic { members["vhost"] = nil }
-        members["state"] = .string(status.state.shovelWord)
-        if status.state.shovelWord == "running" {
+        members["state"] = .string(status.state.shovelStateName)
+        if status.state.shovelStateName == "running" {
             let held: [LinkStatus.State: String] = [.refused: "flow", .blocked: "blocked"]
             members["blocked_status"] = .string(held[status.state] ?? "running")
         }

@@ -21,15 +21,15 @@ struct LeaderScan: Sendable {
 
     /// Scans this node's replica.
     ///
-    /// - Throws: `MessageScan.Obstacle` or `NodeView.Timeout` if there was no progress; 503 if the node is busy.
+    /// - Throws: `MessageScan.Failure` or `NodeView.Timeout` if there was no progress; 503 if the node is busy.
     func run(_ view: NodeView) async throws -> BrowsedPage {
         try await view.lanes.messageScans.run {
             var scan = try MessageScan(selection, goal: goal, limit: limit)
             let deadline = Instant.now + Self.timeSlice
             do {
                 while scan.page == nil || Instant.now < deadline, let request = scan.request {
-                    let answer: PieceAnswer = try await view.ask(within: Self.readTimeout) { broker, done in
-                        broker.readPiece(request, of: queue) { done(.success($0)) }
+                    let answer: ScanChunkAnswer = try await view.ask(within: Self.readTimeout) { broker, done in
+                        broker.readScanChunk(request, of: queue) { done(.success($0)) }
                     }
                     // Yield the CPU, or with few processors a confirm would wait for the scan's time slice to end.
                     try scan.receive(answer) { sched_yield() }
@@ -38,7 +38,7 @@ struct LeaderScan: Sendable {
                 // Return the partial page. If the error persists, the next scan reports it.
                 if scan.page == nil { throw error }
             }
-            guard let page = scan.page else { throw MessageScan.Obstacle.notLeader }
+            guard let page = scan.page else { throw MessageScan.Failure.notLeader }
             return page
         }
     }
@@ -67,8 +67,8 @@ struct LeaderScan: Sendable {
             queue: queue.rawValue, selection: selection.parameters, goal: goal, limit: limit, offset: offset,
             job: selection.job.map { [$0.high, $0.low] })
         let answer = try await view.ask(node, request, within: Self.peerTimeout)
-        if let id = answer?.unreadable { throw MessageScan.Obstacle.unreadable(MessageID(rawValue: id)) }
-        guard let data = answer?.page else { throw MessageScan.Obstacle.notLeader }
+        if let id = answer?.unreadable { throw MessageScan.Failure.unreadable(MessageID(rawValue: id)) }
+        guard let data = answer?.page else { throw MessageScan.Failure.notLeader }
         return (try data.withUnsafeBytes { try BrowsedPage(decoding: $0) }, answer?.cut)
     }
 }
@@ -108,7 +108,7 @@ struct BrowseRequest: NodeRequest {
             var parsed = try MessageSelection(JSON.object(selection.mapValues { .string($0) }))
             if let job, job.count == 2 { parsed.job = JobKey(high: job[0], low: job[1]) }
             page = try await LeaderScan(queue: GroupID(queue), selection: parsed, goal: goal, limit: limit).run(view)
-        } catch MessageScan.Obstacle.unreadable(let id) {
+        } catch MessageScan.Failure.unreadable(let id) {
             return Answer(unreadable: id.rawValue)
         } catch {
             return Answer()

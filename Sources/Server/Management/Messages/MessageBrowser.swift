@@ -54,12 +54,12 @@ struct MessageBrowser {
             do {
                 guard let node = try await remoteLeader(of: scan.queue) else { return try await scan.run(view) }
                 return try await scan.run(at: node, view)
-            } catch MessageScan.Obstacle.unreadable(let id) {
+            } catch MessageScan.Failure.unreadable(let id) {
                 problem =
                     "message \(id.text) cannot be read from the leader's disk; "
                     + "try again after its repair, or skip it with after=\(id.endOfEntry.text)"
                 try await view.pause(for: Self.repairDelay)
-            } catch MessageScan.Obstacle.notLeader, is NodeView.Timeout {
+            } catch MessageScan.Failure.notLeader, is NodeView.Timeout {
                 // A scan changes nothing, so it can be repeated at the next leader.
                 try await view.pause(for: Self.retryDelay)
             }

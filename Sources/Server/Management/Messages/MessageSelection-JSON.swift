@@ -51,7 +51,7 @@ extension MessageSelection {
 
     /// The `after` of the request that follows a page.
     func cursor(after page: BrowsedPage) -> String? {
-        page.next.map { cursor($0, isPlace: isByPlace && page.hasHeirs) }
+        page.next.map { cursor($0, isPlace: isByPlace && page.hasInheritedPlaces) }
     }
 
     private func cursor(_ id: MessageID, isPlace: Bool) -> String {

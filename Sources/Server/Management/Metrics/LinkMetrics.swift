@@ -23,15 +23,15 @@ struct LinkMetrics: Sendable {
         func counts(_ words: [String], _ found: [String]) -> [(labels: Exposition.Labels, value: Double)] {
             words.map { word in ([("status", word)], Double(found.count { $0 == word })) }
         }
-        let shovels = links.filter { $0.id.kind == .shovel && !$0.id.isStatic }.map(\.state.shovelWord)
+        let shovels = links.filter { $0.id.kind == .shovel && !$0.id.isStatic }.map(\.state.shovelStateName)
         let shovelStates = ["starting", "running", "terminated", "paused"]
-        let federation = links.filter { $0.id.kind != .shovel }.map(\.state.federationWord)
+        let federation = links.filter { $0.id.kind != .shovel }.map(\.state.federationStateName)
         metrics.family(
             .gauge, "rabbitmq_shovel_dynamic", "Number of dynamic shovels",
             counts(shovelStates, shovels))
         metrics.family(
             .gauge, "rabbitmq_shovel_static", "Number of static shovels",
-            counts(shovelStates, links.filter(\.id.isStatic).map(\.state.shovelWord)))
+            counts(shovelStates, links.filter(\.id.isStatic).map(\.state.shovelStateName)))
         metrics.family(
             .gauge, "rabbitmq_federation_links", "Number of federation links",
             counts(["starting", "running", "error", "paused"], federation))

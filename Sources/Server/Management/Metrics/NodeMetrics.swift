@@ -181,7 +181,8 @@ extension Exposition {
             ])
         let others: [(String, UInt64)] = [
             ("purged", node.removals.reduce(0) { $0 + $1.counts.purged }),
-            ("queue_deleted", node.removals.reduce(0) { $0 + $1.counts.deleted }), ("circle", node.deadLetters.circled),
+            ("queue_deleted", node.removals.reduce(0) { $0 + $1.counts.deleted }),
+            ("circle", node.deadLetters.droppedInCycle),
         ]
         family(
             .counter, "warren_messages_dropped_total",

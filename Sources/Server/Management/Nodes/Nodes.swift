@@ -104,7 +104,7 @@ struct Nodes {
 }
 
 /// What a node tells its peers about itself: one object with the members of both its parts.
-package struct NodeOwnFigures: Codable, Sendable {
+package struct NodeOwnStatistics: Codable, Sendable {
     package struct Header: Codable, Sendable {
         var name: String
         /// The node's configured number. Older releases omit it.
@@ -131,7 +131,7 @@ package struct NodeOwnFigures: Codable, Sendable {
 struct NodeStatsRequest: NodeRequest {
     static let name = "node"
 
-    func answer(_ view: NodeView) async throws -> NodeOwnFigures {
+    func answer(_ view: NodeView) async throws -> NodeOwnStatistics {
         let descriptors = DescriptorCount()
         let threads = ThreadCount()
         let setAside = SetAsideData.directories(
@@ -140,7 +140,7 @@ struct NodeStatsRequest: NodeRequest {
         return try await view.read(at: { [$0.clientTotals.connections] }) { broker, connections in
             let notReady = NotReadyReason(broker)
             let name = Nodes.name(of: broker.nodeID, in: broker.topology)
-            var own = NodeOwnFigures(
+            var own = NodeOwnStatistics(
                 .init(name: name, id: broker.nodeID.rawValue, configuration_faults: view.faults.list(broker)))
             own.process.os_pid = "\(ProcessInfo.processInfo.processIdentifier)"
             own.process.uptime = (Instant.now - broker.replication.startedAt).nanoseconds / 1_000_000
@@ -155,7 +155,7 @@ struct NodeStatsRequest: NodeRequest {
             own.process.proc_total = threads.limit
             own.process.cluster_links = Nodes.peerLinks(broker)
             own.process.not_ready = notReady?.description
-            if case .refilling(let progress) = notReady?.obstacle {
+            if case .refilling(let progress) = notReady?.blockingReason {
                 own.process.rejoining = RejoinView(queues: progress.queues, whole: progress.whole)
             }
             own.process.set_aside = setAside
@@ -170,11 +170,11 @@ struct NodeStatsRequest: NodeRequest {
 
 extension NodeStatus: ResponseEncodable {
     /// Whether a report comes from this node. IDs are preferred, since a node without metadata does not know its name.
-    func isDescribed(by own: NodeOwnFigures) -> Bool {
+    func isDescribed(by own: NodeOwnStatistics) -> Bool {
         own.header.id.map { $0 == listing.id } ?? (own.header.name == listing.name)
     }
 
-    package mutating func show(_ own: NodeOwnFigures) {
+    package mutating func show(_ own: NodeOwnStatistics) {
         process = own.process
         process.sockets_total = own.process.fd_total
     }

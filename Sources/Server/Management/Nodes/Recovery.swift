@@ -33,7 +33,7 @@ private struct RecoverySource: Sendable {
     let topology: Topology
     let layout: ShardLayout
     let ledgers: [RecoveryLedger]
-    let opening: StoreOpening
+    let opening: DirectoryOpening
     let scrub: ScrubView
 
     init(_ broker: NodeBroker) {
@@ -75,7 +75,7 @@ package struct NodeRecovery: ResponseEncodable {
     }
 
     package init(
-        node: String, _ opening: StoreOpening, scrub: ScrubView, metadata: QueueRecovery?, queues: [QueueRecovery]
+        node: String, _ opening: DirectoryOpening, scrub: ScrubView, metadata: QueueRecovery?, queues: [QueueRecovery]
     ) {
         self.node = node
         incarnation = opening.incarnation.rawValue

@@ -17,7 +17,7 @@ struct QueueNumbers: Codable, Sendable {
     var messages_unacknowledged: Int
     var messages_delayed: Int
     var messages_dlx: Int
-    var blocked_letters: QueueFacts.Blockage?
+    var blocked_letters: QueueDiagnosisInput.Blockage?
     var message_bytes: Int
     var message_bytes_ready: Int?
     var message_bytes_unacknowledged: Int?
@@ -133,7 +133,7 @@ struct QueuesRequest: NodeRequest {
     static let name = "queues"
 
     var groups: [UInt64]
-    var visitsManyQueues: Bool { groups.count >= ScanLanes.leastQueues }
+    var visitsManyQueues: Bool { groups.count >= ScanLanes.minQueueCount }
 
     func answer(_ view: NodeView) async throws -> [QueueNumbers] {
         try await view.inSlices(groups) { group, broker -> QueueNumbers? in

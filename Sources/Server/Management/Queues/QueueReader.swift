@@ -17,7 +17,7 @@ struct QueueReader {
     /// - Parameter count: the number of queues in all batches.
     init(_ view: NodeView, count: Int) {
         self.view = view
-        timeout = count < ScanLanes.leastQueues ? NodeView.peerTimeout : QueueReader.longTimeout
+        timeout = count < ScanLanes.minQueueCount ? NodeView.peerTimeout : QueueReader.longTimeout
     }
 
     /// The statistics of queues without a local replica come from their leaders.

@@ -15,11 +15,11 @@ struct QueueView: ResponseEncodable, Sendable {
     var stream = StreamUsage()
     var delivery = DeliveryNumbers()
     /// The longest and the blocked message groups, for the queue diagnosis. They are not encoded.
-    var messageGroups: [MessageGroupFacts] = []
+    var messageGroups: [MessageGroupInfo] = []
     /// The lag of each active consumer of a stream. It is not encoded.
     var consumerLags: [UInt64] = []
     /// The blocked dead letters, for the queue diagnosis. They are not encoded.
-    var blockedLetters: QueueFacts.Blockage?
+    var blockedLetters: QueueDiagnosisInput.Blockage?
 
     init(_ record: QueueRecord, _ broker: NodeBroker) {
         self.init(withoutStatistics: record, broker)

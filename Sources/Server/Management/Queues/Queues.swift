@@ -72,7 +72,7 @@ struct Queues {
     ) async throws -> Response {
         let query = try ListQuery(request)
         let hasExtras = request.query.contains { $0.key == "diagnosis" || $0.key.hasSuffix("_age") }
-        guard query.page == nil, !hasExtras, try await view.read({ $0.topology.groupCount }) >= ScanLanes.leastQueues
+        guard query.page == nil, !hasExtras, try await view.read({ $0.topology.groupCount }) >= ScanLanes.minQueueCount
         else { return try await list(request, context.principal, scope).response(from: request, context: context) }
         return try await longList(of: try await QueueSelection(view, query, scope), columns: query.columns)
     }
@@ -82,7 +82,7 @@ struct Queues {
         let encoder = AnswerEncoder.plain
         var reader = QueueReader(view, count: selection.items.count)
         var parts = [ByteBuffer(string: "[")]
-        for batch in selection.items.batches(of: ScanLanes.leastQueues) {
+        for batch in selection.items.batches(of: ScanLanes.minQueueCount) {
             let queues = try await reader.describe(selection.records(of: batch))
             let array =
                 columns.isEmpty

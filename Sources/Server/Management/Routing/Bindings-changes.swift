@@ -62,7 +62,7 @@ struct BindingChanges {
 
     private func bind(_ ends: Ends, _ body: JSON, _ context: ManagementContext) async throws -> Response {
         let given = body["arguments"] ?? .null
-        guard let arguments = given.fieldTable, given.hasNames else {
+        guard let arguments = given.fieldTable, given.hasValidKeyLengths else {
             throw HTTPError(.badRequest, message: "'arguments' must be an object with keys of at most 255 bytes")
         }
         let key = body["routing_key"] == nil ? "" : try body.name(of: "routing_key")

@@ -33,14 +33,14 @@ struct Exchanges {
     }
 
     private func describe(_ records: [ExchangeRecord], _ topology: Topology) async -> [ExchangeView] {
-        let history = await view.keeper.history
+        let history = await view.metricsHistory.history
         let end = history.times?.upperBound ?? 0
         return records.map { record in
             var exchange = ExchangeView(record, policy: topology.policy(.user, of: record))
             let points = history[.exchange(vhost: Bytes(record.vhost), name: Bytes(record.name))].points
             guard !points.isEmpty else { return exchange }
             exchange.message_stats = JSON(
-                statistics: SampledFigure.Owner.exchange.figures.map { field in
+                statistics: SampledStatistic.Owner.exchange.statistics.map { field in
                     let measure = field.measures[0]
                     return (field.name, points.count(of: measure, from: 0, to: end), points.rate(of: measure, at: end))
                 })

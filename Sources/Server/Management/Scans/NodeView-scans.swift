@@ -19,7 +19,7 @@ extension NodeView {
 
     /// Runs a request that visits all queues. With many queues, requests in the same lane run one at a time.
     func scan<Value>(in lane: ScanLane, _ body: () async throws -> Value) async throws -> Value {
-        guard try await read({ $0.topology.groupCount }) >= ScanLanes.leastQueues else { return try await body() }
+        guard try await read({ $0.topology.groupCount }) >= ScanLanes.minQueueCount else { return try await body() }
         return try await lane.run(body)
     }
 

@@ -32,7 +32,7 @@ package final class ScanLane: TaskExecutor {
 /// One lane for each kind of request that visits all queues, so that a long list delays no scrape or health check.
 final class ScanLanes: Sendable {
     /// A request for fewer queues is cheap, and needs no lane.
-    static let leastQueues = 1_000
+    static let minQueueCount = 1_000
     /// How long another node's request may wait for its turn.
     static let peerWaitSeconds = 5
 

@@ -24,7 +24,7 @@ struct StreamHoldingsRequest: NodeRequest {
     }
 
     var groups: [UInt64]
-    var visitsManyQueues: Bool { groups.count >= ScanLanes.leastQueues }
+    var visitsManyQueues: Bool { groups.count >= ScanLanes.minQueueCount }
 
     /// Returns one part for each requested group that has a replica on this node.
     func answer(_ view: NodeView) async throws -> [Part] {

@@ -64,7 +64,7 @@ struct StreamsRequest: NodeRequest {
     }
 
     var groups: [UInt64]
-    var visitsManyQueues: Bool { groups.count >= ScanLanes.leastQueues }
+    var visitsManyQueues: Bool { groups.count >= ScanLanes.minQueueCount }
 
     /// Returns one part for each requested stream that has a replica or a consumer on this node.
     func answer(_ view: NodeView) async throws -> [Part] {

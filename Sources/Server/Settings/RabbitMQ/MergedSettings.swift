@@ -113,7 +113,7 @@ package struct MergedSettings {
 
     /// Limits a new `guest` to loopback if RabbitMQ would refuse it from elsewhere, although these settings do not.
     package func limitGuest(in configuration: inout ServerConfiguration) {
-        if configuration.hasOrigins["default_user"] != nil {
+        if configuration.keyOrigins["default_user"] != nil {
             configuration.broker.logins.configuredUser = configuration.firstUser.name
         }
         guard configuration.broker.logins.configuredUser != "guest",

@@ -43,7 +43,7 @@ package struct MembershipCheck {
 
     /// Returns the error that prevents a first start. A node that already has data starts, and reports a fault instead.
     package func problem(of configuration: inout ServerConfiguration, hasData: Bool) -> ConfigurationError? {
-        let isListed = configuration.hasNumber != nil
+        let isListed = configuration.ownNodeID != nil
         guard configuration.discovery == nil, configuration.nodes.count <= 1 || !isListed else { return nil }
         let sources = listedPeers(isListed: isListed) + merged.namedPeers
         guard let first = sources.first(where: { Set($0.nodes).count != 1 || !$0.nodes.allSatisfy(isThisNode) }) else {
@@ -91,7 +91,7 @@ package struct MembershipCheck {
         let parts = node.split(separator: "@", maxSplits: 1).map { String($0) }
         guard parts.count == 2, declared.first ?? parts[0] == parts[0] else { return false }
         let address = ListenAddress(host: parts[1], port: 0)
-        if (declared.dropFirst() + [machine.hostName]).contains(where: address.isAt) { return true }
+        if (declared.dropFirst() + [machine.hostName]).contains(where: address.hasHost) { return true }
         // Several nodes can share a machine under different addresses.
         let areNumeric =
             declared.count == 2 && [declared[1], parts[1]].allSatisfy { PeerAddress(host: $0, port: 0).isNumeric }

@@ -66,7 +66,7 @@ package struct UpgradeFallback {
         insteadOf listed: ServerConfiguration, check: ([Setting]) -> CheckedConfiguration
     ) -> (settings: [Setting], configuration: ServerConfiguration)? {
         let list = all.settings.filter { $0.key.hasPrefix(ServerConfiguration.nodePrefix) }
-        guard let line = list.first, !list.contains(where: all.isOwn), let number = listed.hasNumber,
+        guard let line = list.first, !list.contains(where: all.isOwn), let number = listed.ownNodeID,
             number.rawValue != 1
         else { return nil }
         let checked = check(settings(omitting: ["cluster"]))

@@ -23,11 +23,11 @@ import Topology
         let (nodes, queue) = try ToyNodes.restoredWithoutWitness(elections: elections)
         nodes.link(two, three)
         nodes.advance(milliseconds: 500)
-        let leader = try #require(nodes.server(of: queue))
+        let leader = try #require(nodes.servingLeader(of: queue))
         // The restored directory writes more frames than the witness remembers.
         for _ in 0..<100 {
             nodes[leader].propose(QueueMachine.tick, to: queue.group)
-            nodes.settle()
+            nodes.runUntilIdle()
         }
         if restartsAgain {
             for node in [two, three] { nodes.cut(node) }
@@ -40,7 +40,7 @@ import Topology
         nodes.heal(one)
         nodes.advance(milliseconds: 1_500)
         #expect(nodes.records[one]?.count == before, "the witness's log was changed")
-        #expect(nodes[3].replicaState(of: queue.group)?.term == term && nodes.server(of: queue) != 1)
+        #expect(nodes[3].replicaState(of: queue.group)?.term == term && nodes.servingLeader(of: queue) != 1)
         #expect(has(.historyAbandoned(for: three), on: one, in: nodes))
         #expect(![two, three].contains { has(.historyAbandoned(for: one), on: $0, in: nodes) })
     }
@@ -52,9 +52,10 @@ import Topology
         nodes.cut(two)
         nodes.link(one, three)
         nodes.advance(milliseconds: 2_500)
-        #expect(nodes.server(of: queue) == nil)
+        #expect(nodes.servingLeader(of: queue) == nil)
         #expect(
-            nodes[1].trustKeeper.obstacle == .diverged([three]) && nodes[3].trustKeeper.obstacle == .diverged([one]))
+            nodes[1].trustKeeper.blockingReason == .diverged([three])
+                && nodes[3].trustKeeper.blockingReason == .diverged([one]))
         #expect(!has(.historyAbandoned(for: three), on: one, in: nodes))
     }
 
@@ -63,9 +64,9 @@ import Topology
         nodes.link(two, three)
         nodes.link(one, three)
         nodes.advance(milliseconds: 1_000)
-        #expect(nodes.server(of: queue) == 1 && nodes.messages(in: queue, on: 3) == 20)
+        #expect(nodes.servingLeader(of: queue) == 1 && nodes.messages(in: queue, on: 3) == 20)
         #expect(has(.wentBack(node: two, store: ToyNodes.store(two)), on: three, in: nodes))
-        #expect(nodes[2].trustKeeper.obstacle == .olderCopy)
+        #expect(nodes[2].trustKeeper.blockingReason == .olderCopy)
     }
 
     @Test func aCopiedDirectoryDoesNotVoteWhileANodeIsMissing() throws {
@@ -73,7 +74,7 @@ import Topology
         nodes[2].copyVerifier.begin()
         nodes.link(two, three)
         nodes.advance(milliseconds: 2_000)
-        #expect(nodes.server(of: queue) == nil && nodes[2].trustKeeper.obstacle == .unverifiedCopy([one]))
+        #expect(nodes.servingLeader(of: queue) == nil && nodes[2].trustKeeper.blockingReason == .unverifiedCopy([one]))
         nodes.heal(one)
         nodes.advance(milliseconds: 1_000)
         #expect(nodes.messages(in: queue, on: 3) == 20 && !has(.copyVerified, on: two, in: nodes))
@@ -110,7 +111,7 @@ import Topology
     }
 
     @Test(arguments: [false, true]) func copiesWaitForUnknownConfiguredPeerOnlyIfTheyAreMajority(isMajority: Bool) {
-        let nodes = ToyNodes.withHost()
+        let nodes = ToyNodes.withVirtualHost()
         nodes.advance(milliseconds: 1_100)
         let copies = isMajority ? [two, three] : [two]
         for node in copies { nodes.cut(node) }
@@ -130,7 +131,7 @@ import Topology
     }
 
     @Test func aMovedDirectoryIsVerifiedByAllNodes() throws {
-        let nodes = ToyNodes.withHost()
+        let nodes = ToyNodes.withVirtualHost()
         let queue = try nodes.queue()
         nodes.fill(queue, messages: 5)
         nodes.advance(milliseconds: 1_100)
@@ -142,11 +143,11 @@ import Topology
         #expect(has(.copyVerified, on: two, in: nodes) && nodes.messages(in: queue, on: 2) == 5)
         nodes.cut(one)
         nodes.advance(milliseconds: 300)
-        #expect(nodes.server(of: queue) != nil)
+        #expect(nodes.servingLeader(of: queue) != nil)
     }
 
     @Test func secondNodeIsNotWipedWhileFirstIsRejoining() throws {
-        let nodes = ToyNodes.withHost()
+        let nodes = ToyNodes.withVirtualHost()
         try #require(nodes.declareQueue() != nil)
         nodes.advance(milliseconds: 50)
         nodes.loseDisk(of: three, newStore: StoreID(high: 8, low: 3))
@@ -155,7 +156,8 @@ import Topology
         let process = try #require(nodes.identities[two])
         nodes[1].rollbacks.noteRollback(process)
         #expect(
-            nodes[1].rollbacks.verdict(on: process, found: StoreMark(incarnation: Incarnation(0), frame: 0)) == .isOlder
+            nodes[1].rollbacks.verdict(on: process, found: StartupLogPosition(incarnation: Incarnation(0), frame: 0))
+                == .isOlder
         )
     }
 
@@ -166,9 +168,9 @@ import Topology
         {
             var result = StartHistories()
             for (incarnation, previous, found, frame) in starts {
-                var start = StoreStart(
+                var start = NodeStart(
                     incarnation: Incarnation(incarnation), nonce: previous,
-                    found: StoreMark(incarnation: Incarnation(previous), frame: found))
+                    found: StartupLogPosition(incarnation: Incarnation(previous), frame: found))
                 start.frame = frame
                 result.add(start, on: store)
             }
@@ -182,7 +184,7 @@ import Topology
         let many = history((1...100).map { ($0, $0 - 1, 1, 1) })
         #expect(many[store].count == StartHistories.startLimit)
         var metadata = ReplicaMetadata(.none)
-        metadata.histories = many
+        metadata.startHistories = many
         #expect((try? ReplicaMetadata(decoding: metadata.encoded())) == metadata)
     }
 }

@@ -11,19 +11,19 @@ import Testing
         let path = FileManager.default.temporaryDirectory.appending(path: "known-stores-\(UUID())").path()
         defer { try? FileManager.default.removeItem(atPath: path) }
         let disk = try FileDisk(path: path)
-        #expect(KnownStores.read(from: disk).isEmpty)
+        #expect(PeerLogPositions.read(from: disk).isEmpty)
         var stores: [StoreID: ProcessFrame] = [:]
         for number in UInt32(0)...3 {
             if number > 0 {
                 stores[StoreID(high: .max, low: UInt64(number))] = ProcessFrame(
                     incarnation: Incarnation(number), frame: 70)
             }
-            try KnownStores.write(stores, to: disk)
-            #expect(KnownStores.read(from: disk) == stores)
+            try PeerLogPositions.write(stores, to: disk)
+            #expect(PeerLogPositions.read(from: disk) == stores)
         }
         try Data("1 2 3 4\n\nx 1 1 1\n1 2 99999999999 4\n5 6 7".utf8).write(to: URL(filePath: path + "/known-stores"))
         #expect(
-            KnownStores.read(from: disk)
+            PeerLogPositions.read(from: disk)
                 == [StoreID(high: 1, low: 2): ProcessFrame(incarnation: Incarnation(3), frame: 4)])
     }
 }

@@ -11,7 +11,7 @@ import Topology
         let nodes = ToyNodes.registered()
         for number in UInt16(4)...9 {
             nodes.levels[NodeID(number)] = .newest
-            let node = nodes.enter()
+            let node = nodes.addNode()
             nodes.advance(milliseconds: 200)
             // The new node knows its later peers only now that it has the metadata.
             for other in 4..<number { nodes.link(node, NodeID(other)) }
@@ -21,13 +21,13 @@ import Topology
 
     private func store(_ number: UInt16) -> StoreID { ToyNodes.store(NodeID(number)) }
 
-    private func start(_ number: UInt32) -> StoreStart {
-        StoreStart(
+    private func start(_ number: UInt32) -> NodeStart {
+        NodeStart(
             incarnation: Incarnation(number), nonce: number,
-            found: StoreMark(incarnation: Incarnation(number - 1), frame: 1))
+            found: StartupLogPosition(incarnation: Incarnation(number - 1), frame: 1))
     }
 
-    private func histories(count: UInt16) -> StartHistories {
+    private func startHistories(count: UInt16) -> StartHistories {
         var result = StartHistories()
         for number in 1...count { result.add(start(UInt32(number)), on: store(number)) }
         return result
@@ -82,7 +82,7 @@ import Topology
         let copy = nodes[others[0].rawValue]
         nodes.cut(copy.node)
         nodes.levels[NodeID(10)] = .newest
-        let newcomer = nodes.enter()
+        let newcomer = nodes.addNode()
         nodes.advance(milliseconds: 600)
         nodes.cut(newcomer)
         try #require(!copy.peerNodes.contains(newcomer))
@@ -131,20 +131,20 @@ import Topology
         for node in nodes.shards.map(\.node) where !others.contains(node) { nodes.link(survivor, node) }
         announce(survivor, in: nodes)
         nodes.advance(milliseconds: 1_500)
-        #expect(nodes.server(of: queue) == (hasReplica ? nil : survivor.rawValue))
+        #expect(nodes.servingLeader(of: queue) == (hasReplica ? nil : survivor.rawValue))
     }
 
     @Test func limitingStartHistoriesKeepsDirectoriesInUse() {
-        let kept = histories(count: 100).limited(to: StartHistories.storeLimit, keeping: [store(1)])
-        #expect(kept.storeCount == StartHistories.storeLimit)
+        let kept = startHistories(count: 100).limited(to: StartHistories.directoryLimit, keeping: [store(1)])
+        #expect(kept.directoryCount == StartHistories.directoryLimit)
         #expect(!kept[store(1)].isEmpty && kept[store(2)].isEmpty)
         var metadata = ReplicaMetadata(.none)
-        metadata.histories = kept
+        metadata.startHistories = kept
         #expect((try? ReplicaMetadata(decoding: metadata.encoded())) == metadata)
     }
 
     @Test func historyDeltaOmitsOnlyFramesThatPeerAlreadyKnows() {
-        let shared = histories(count: 31)
+        let shared = startHistories(count: 31)
         var known = shared
         for number in UInt16(2)...4 {
             let process = PeerIdentity(

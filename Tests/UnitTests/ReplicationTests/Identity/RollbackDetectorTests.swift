@@ -9,14 +9,16 @@ import Topology
         PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(incarnation))
     }
 
-    private func mark(frame: UInt64) -> StoreMark { StoreMark(incarnation: Incarnation(1), frame: frame) }
+    private func mark(frame: UInt64) -> StartupLogPosition {
+        StartupLogPosition(incarnation: Incarnation(1), frame: frame)
+    }
 
     @Test func restoredHighWaterMarksDetectRollback() {
         let before = ToyNodes.registered()
         before[1].rollbacks.heard(process(1), frame: 50)
         let after = ToyNodes()
         #expect(after[1].rollbacks.verdict(on: process(2), found: mark(frame: 49)) == .welcome)
-        after[1].rollbacks.restore(before[1].rollbacks.knownStores)
+        after[1].rollbacks.restore(before[1].rollbacks.peerLogPositions)
         #expect(after[1].rollbacks.verdict(on: process(2), found: mark(frame: 50)) == .welcome)
         #expect(after[1].rollbacks.verdict(on: process(2), found: mark(frame: 49)) == .isOlder)
     }
@@ -41,10 +43,10 @@ import Topology
 
     @Test func nodeRefusedByPeerStepsDownAndIsNotReady() {
         let nodes = ToyNodes.registered()
-        nodes.settle()
+        nodes.runUntilIdle()
         #expect(nodes.topology(of: 1)?.isServing == true)
         nodes[1].trustKeeper.report(.refusedByPeer)
         #expect(nodes.topology(of: 1)?.isServing == false && nodes.topology(of: 1)?.mayVote == false)
-        #expect(nodes[1].readiness.serviceObstacle == .olderCopy)
+        #expect(nodes[1].readiness.serviceBlockingReason == .olderCopy)
     }
 }

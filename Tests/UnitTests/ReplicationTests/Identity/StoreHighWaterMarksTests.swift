@@ -9,10 +9,12 @@ import Testing
         PeerIdentity(node: NodeID(2), store: StoreID(high: 1, low: 2), incarnation: Incarnation(incarnation))
     }
 
-    private static func found(_ frame: UInt64) -> StoreMark { StoreMark(incarnation: Incarnation(1), frame: frame) }
+    private static func found(_ frame: UInt64) -> StartupLogPosition {
+        StartupLogPosition(incarnation: Incarnation(1), frame: frame)
+    }
 
     @Test func missingFramesOfEarlierIncarnationIndicateRollback() {
-        var marks = StoreHighWaterMarks()
+        var marks = DirectoryHighWaterMarks()
         marks.heard(HighWaterMarksTests.process(5), frame: 100)
         marks.heard(HighWaterMarksTests.process(5), frame: 90)
         #expect(!marks.hasRolledBack(HighWaterMarksTests.process(6), found: HighWaterMarksTests.found(100)))
@@ -25,7 +27,7 @@ import Testing
 
     /// A running process that reconnects reports the frame that it found at its start, although its log has grown.
     @Test func framesOfSameIncarnationDoNotIndicateRollback() {
-        var marks = StoreHighWaterMarks()
+        var marks = DirectoryHighWaterMarks()
         marks.heard(HighWaterMarksTests.process(5), frame: 100)
         marks.heard(HighWaterMarksTests.process(6), frame: 140)
         #expect(!marks.hasRolledBack(HighWaterMarksTests.process(6), found: HighWaterMarksTests.found(100)))
@@ -35,12 +37,12 @@ import Testing
 
     /// After a restart of all nodes, only the persisted marks show what the peers had written.
     @Test func highWaterMarksSurviveRestart() {
-        var marks = StoreHighWaterMarks()
+        var marks = DirectoryHighWaterMarks()
         #expect(!marks.isRestored)
         marks.heard(HighWaterMarksTests.process(5), frame: 100)
         // The next incarnation has not reported a frame yet.
         marks.heard(HighWaterMarksTests.process(6), frame: 0)
-        var next = StoreHighWaterMarks()
+        var next = DirectoryHighWaterMarks()
         next.restore(marks.known)
         #expect(next.isRestored && next.known == marks.known)
         #expect(next.hasRolledBack(HighWaterMarksTests.process(7), found: HighWaterMarksTests.found(99)))
@@ -49,7 +51,7 @@ import Testing
 
     /// Once an operator accepts a rolled-back directory, later starts are compared with that directory.
     @Test func acceptedRollbackResetsHighWaterMark() {
-        var marks = StoreHighWaterMarks()
+        var marks = DirectoryHighWaterMarks()
         marks.heard(HighWaterMarksTests.process(5), frame: 100)
         marks.accept(HighWaterMarksTests.process(6))
         marks.heard(HighWaterMarksTests.process(6), frame: 60)
@@ -61,7 +63,7 @@ import Testing
     }
 
     @Test func rollbackReportedByLeaderAppliesToOneIncarnation() {
-        var marks = StoreHighWaterMarks()
+        var marks = DirectoryHighWaterMarks()
         marks.markRolledBack(HighWaterMarksTests.process(6))
         #expect(marks.hasRolledBack(HighWaterMarksTests.process(6), found: HighWaterMarksTests.found(100)))
         #expect(!marks.hasRolledBack(HighWaterMarksTests.process(7), found: HighWaterMarksTests.found(100)))
@@ -71,7 +73,7 @@ import Testing
     @Test func successorsOfSameIncarnationAreDistinct() {
         var randomness = SeededRandom(seed: 7)
         let known = Incarnation(1_724_061_001)
-        let next = (0..<8).map { _ in known.overtaken(using: &randomness) }
+        let next = (0..<8).map { _ in known.randomSuccessor(using: &randomness) }
         #expect(Set(next).count == next.count)
         #expect(next.allSatisfy { $0.rawValue >= known.rawValue + 1_024 })
     }

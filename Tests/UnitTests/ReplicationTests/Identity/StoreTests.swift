@@ -12,7 +12,7 @@ import Topology
     private static func makeCluster() -> ToyNodes {
         let nodes = ToyNodes.registered()
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         nodes.declareQueue()
         nodes.advance(milliseconds: 50)
         return nodes
@@ -23,13 +23,13 @@ import Topology
         let nodes = StoreTests.makeCluster()
         nodes.stalled = [NodeID(1), NodeID(2)]
         _ = nodes[3].propose(.deleteVirtualHost("v"), now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         nodes.cut(NodeID(3))
         nodes.release(NodeID(1))
         nodes.release(NodeID(2))
         #expect(nodes[2].topology.virtualHost("v") == nil, "the deletion did not get through")
         _ = nodes[2].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         nodes.declareQueue("new")
         nodes.heal(NodeID(3))
         nodes.advance(milliseconds: 300)
@@ -63,24 +63,26 @@ import Topology
         let next = PeerIdentity(node: NodeID(2), store: old.store, incarnation: Incarnation(2))
         nodes[1].rollbacks.heard(old, frame: 50)
         #expect(
-            nodes[1].rollbacks.verdict(on: next, found: StoreMark(incarnation: Incarnation(1), frame: 50)) == .welcome)
+            nodes[1].rollbacks.verdict(on: next, found: StartupLogPosition(incarnation: Incarnation(1), frame: 50))
+                == .welcome)
         #expect(
-            nodes[1].rollbacks.verdict(on: next, found: StoreMark(incarnation: Incarnation(1), frame: 49))
+            nodes[1].rollbacks.verdict(on: next, found: StartupLogPosition(incarnation: Incarnation(1), frame: 49))
                 == .isReplaceable)
         // Without a metadata leader, the rolled-back node's data may still be needed.
         nodes.cut(NodeID(2))
         nodes.cut(NodeID(3))
         #expect(
-            nodes[1].rollbacks.verdict(on: next, found: StoreMark(incarnation: Incarnation(1), frame: 49)) == .isOlder)
+            nodes[1].rollbacks.verdict(on: next, found: StartupLogPosition(incarnation: Incarnation(1), frame: 49))
+                == .isOlder)
     }
 
     @Test func processRolledBackWhileRunningIsReplaceable() {
         let nodes = StoreTests.makeCluster()
         let process = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(1))
-        let found = StoreMark(incarnation: Incarnation(0), frame: 0)
+        let found = StartupLogPosition(incarnation: Incarnation(0), frame: 0)
         #expect(nodes[1].rollbacks.verdict(on: process, found: found) == .welcome)
         for _ in 1...2 { nodes[1].rollbacks.noteRollback(process) }
-        nodes.settle()
+        nodes.runUntilIdle()
         #expect(nodes.events[NodeID(1)]?.count { if case .wentBack = $0 { true } else { false } } == 1)
         #expect(nodes[1].rollbacks.verdict(on: process, found: found) == .isReplaceable)
     }
@@ -91,7 +93,7 @@ import Topology
         let later = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(9))
         let next = PeerIdentity(node: NodeID(2), store: later.store, incarnation: Incarnation(8))
         nodes[1].rollbacks.heard(later, frame: 50)
-        let found = StoreMark(incarnation: Incarnation(1), frame: 40)
+        let found = StartupLogPosition(incarnation: Incarnation(1), frame: 40)
         #expect(nodes[1].rollbacks.verdict(on: next, found: found) == .staleIncarnation(by: Incarnation(9)))
     }
 
@@ -99,9 +101,9 @@ import Topology
     @Test func restoredKnownStoresAreKeptWithoutMetadata() {
         let nodes = ToyNodes()
         let known = [ToyNodes.store(NodeID(2)): ProcessFrame(incarnation: Incarnation(3), frame: 70)]
-        #expect(nodes[1].rollbacks.knownStores.isEmpty)
+        #expect(nodes[1].rollbacks.peerLogPositions.isEmpty)
         nodes[1].rollbacks.restore(known)
-        #expect(nodes[1].rollbacks.knownStores == known)
+        #expect(nodes[1].rollbacks.peerLogPositions == known)
     }
 
     /// The previous process's connection still delivers acknowledgements of entries that its successor lacks.
@@ -111,7 +113,7 @@ import Topology
         let old = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(1))
         let next = PeerIdentity(node: NodeID(2), store: old.store, incarnation: Incarnation(2))
         nodes[1].rollbacks.heard(old, frame: 50)
-        let found = StoreMark(incarnation: Incarnation(1), frame: 49)
+        let found = StartupLogPosition(incarnation: Incarnation(1), frame: 49)
         #expect(nodes[1].rollbacks.verdict(on: next, found: found) == .isOlder)
         let applied = nodes[1].topologyApplied
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "w")), now: nodes.now)

@@ -19,33 +19,33 @@ import Topology
     }
 
     @Test func leadershipMovesToNodeThatReachesBothEndsOfCutLink() throws {
-        let nodes = ToyNodes.withHost()
+        let nodes = ToyNodes.withVirtualHost()
         let queue = try nodes.queue(ledBy: 1)
         nodes.cutLink(one, three)
         nodes.advance(milliseconds: 3_000)
-        #expect(nodes.server(of: queue) == 2)
+        #expect(nodes.servingLeader(of: queue) == 2)
         #expect(nodes[3].leader(of: queue.group).node == two && nodes[3].topologyLeader == two)
         // The preferred leader does not get the queue back while the link is cut.
         nodes.advance(milliseconds: 12_000)
-        #expect(nodes.server(of: queue) == 2)
+        #expect(nodes.servingLeader(of: queue) == 2)
         nodes.link(one, three)
         nodes.advance(milliseconds: 11_000)
-        #expect(nodes.server(of: queue) == 1)
+        #expect(nodes.servingLeader(of: queue) == 1)
     }
 
     @Test func aFailedNodeMovesNoOtherLeadership() throws {
-        let nodes = ToyNodes.withHost()
+        let nodes = ToyNodes.withVirtualHost()
         let queue = try nodes.queue(ledBy: 1)
         let term = nodes[1].replicaState(of: queue.group)?.term
         nodes.cutLink(one, three)
         nodes.advance(milliseconds: 1_000)
         nodes.cut(three)
         nodes.advance(milliseconds: 5_000)
-        #expect(nodes.server(of: queue) == 1 && nodes[1].replicaState(of: queue.group)?.term == term)
+        #expect(nodes.servingLeader(of: queue) == 1 && nodes[1].replicaState(of: queue.group)?.term == term)
     }
 
     @Test func growingBacklogIsNotFullyReplayedAtRestart() throws {
-        let nodes = ToyNodes.withHost(AvailabilityTests.snapshots(after: 10_000))
+        let nodes = ToyNodes.withVirtualHost(AvailabilityTests.snapshots(after: 10_000))
         let queue = try nodes.queue()
         nodes.fill(queue, messages: 300)
         nodes.advance(milliseconds: 600)
@@ -59,43 +59,43 @@ import Topology
     }
 
     @Test func aReplayingNodeGetsItsLeadershipBackOnlyAfterTheReplay() throws {
-        let nodes = ToyNodes.withHost()
+        let nodes = ToyNodes.withVirtualHost()
         let queue = try nodes.queue(ledBy: 2)
         nodes.fill(queue, messages: 20)
         nodes.cut(two)
         nodes.advance(milliseconds: 200)
-        let successor = try #require(nodes.server(of: queue))
-        nodes.readsLate = true
+        let successor = try #require(nodes.servingLeader(of: queue))
+        nodes.delaysReads = true
         nodes.restart(two)
         nodes.heal(two)
         nodes.advance(milliseconds: 11_000)
-        #expect(nodes.server(of: queue) == successor)
+        #expect(nodes.servingLeader(of: queue) == successor)
         #expect(nodes[2].readiness.lateReplicas > 0)
         nodes.readAll()
         nodes.advance(milliseconds: 1_200)
-        #expect(nodes.server(of: queue) == 2 && nodes[2].readiness.lateReplicas == 0)
+        #expect(nodes.servingLeader(of: queue) == 2 && nodes[2].readiness.lateReplicas == 0)
     }
 
     @Test func aDrainedLeaderWaitsForAFollowerToFinishItsReplay() throws {
-        let nodes = ToyNodes.withHost()
+        let nodes = ToyNodes.withVirtualHost()
         let queue = try nodes.queue(ledBy: 1)
         nodes.fill(queue, messages: 20)
         nodes.cut(two)
-        nodes.readsLate = true
+        nodes.delaysReads = true
         nodes.restart(two)
         nodes.heal(two)
         nodes.cut(three)
         nodes[1].balancer.handOver(now: nodes.now)
         nodes.advance(milliseconds: 300)
-        #expect(nodes.server(of: queue) == 1)
+        #expect(nodes.servingLeader(of: queue) == 1)
         nodes.readAll()
         nodes.advance(milliseconds: 100)
-        #expect(nodes.server(of: queue) == 2)
+        #expect(nodes.servingLeader(of: queue) == 2)
     }
 
     /// Node 1 has the longest log, with a damaged entry that node 2 has replaced by a snapshot. Node 3 is down.
     @Test func aDamagedObsoleteEntryInTheLongestLogDoesNotPreventAnElection() throws {
-        let nodes = ToyNodes.withHost(AvailabilityTests.snapshots(after: 2_000))
+        let nodes = ToyNodes.withVirtualHost(AvailabilityTests.snapshots(after: 2_000))
         let queue = try nodes.queue()
         let client = ToyClient(queue, nodes)
         for _ in 0..<10 { client.publish(String(repeating: "x", count: 1_000)) }
@@ -115,19 +115,19 @@ import Topology
         nodes.restart(one)
         nodes.link(one, two)
         nodes.advance(milliseconds: 2_500)
-        #expect(nodes.server(of: queue) == 2)
+        #expect(nodes.servingLeader(of: queue) == 2)
         #expect(nodes.messages(in: queue, on: 1) == 1 && nodes.messages(in: queue, on: 2) == 1)
         #expect(nodes[1].inspector.damagedEntries(of: queue.group).isEmpty)
     }
 
     /// Node 1 finds an uncommitted entry damaged, and then gets a snapshot with another entry at that index.
     @Test func installedSnapshotClearsDamageOfReplacedEntries() throws {
-        let nodes = ToyNodes.withHost(AvailabilityTests.snapshots(after: 16))
+        let nodes = ToyNodes.withVirtualHost(AvailabilityTests.snapshots(after: 16))
         let queue = try nodes.queue(ledBy: 2)
         nodes.cut.insert(two)
         for _ in 0..<4 {
             nodes[2].propose(QueueMachine.tick, to: queue.group)
-            nodes.settle()
+            nodes.runUntilIdle()
         }
         let abandoned = try #require(nodes[2].replicaState(of: queue.group)).lastIndex
         nodes.cut(two)

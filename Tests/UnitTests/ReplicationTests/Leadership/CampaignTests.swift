@@ -15,7 +15,7 @@ import Topology
     init() throws {
         var configuration = ShardConfiguration()
         configuration.campaignLimit = 8
-        let nodes = ToyNodes.withHost(configuration)
+        let nodes = ToyNodes.withVirtualHost(configuration)
         queues = try (1...CampaignTests.queues).map { try nodes.queue("q\($0)") }
         self.nodes = nodes
     }
@@ -66,7 +66,7 @@ import Topology
             nodes.advance(milliseconds: 50)
             nodes.release(NodeID(1))
         }
-        #expect(queues.allSatisfy { nodes.server(of: $0) == 1 })
+        #expect(queues.allSatisfy { nodes.servingLeader(of: $0) == 1 })
         // A restarted replica skips one term.
         #expect(queues.map { nodes[1].leader(of: $0.group).term } == terms.map(\.next.next))
     }

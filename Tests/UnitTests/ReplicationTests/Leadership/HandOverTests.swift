@@ -13,7 +13,7 @@ import Topology
         nodes.advance(milliseconds: 50)
         nodes.cut = [NodeID(2), NodeID(3)]
         nodes[1].balancer.handOver(now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         nodes.cut = []
         return nodes
     }

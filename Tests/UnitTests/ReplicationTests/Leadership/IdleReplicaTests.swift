@@ -16,7 +16,7 @@ import Topology
     init() throws {
         var configuration = ShardConfiguration()
         configuration.sweepLimit = 1
-        let nodes = ToyNodes.withHost(configuration)
+        let nodes = ToyNodes.withVirtualHost(configuration)
         let idle = try (1...36).map { try nodes.queue("q\($0)", ledBy: 2) }
         let busy = try nodes.queue("busy", ledBy: 2)
         nodes.fill(busy, messages: 1)
@@ -27,12 +27,12 @@ import Topology
         last = idle[35]
     }
 
-    private var served: Int { idle.count { nodes.server(of: $0) != nil } }
+    private var served: Int { idle.count { nodes.servingLeader(of: $0) != nil } }
 
     @Test func activeQueueElectsAtOnceAndIdleQueuesInBatches() {
         nodes.cut(NodeID(2))
         nodes.advance(milliseconds: 50)
-        #expect(nodes.server(of: busy) != nil)
+        #expect(nodes.servingLeader(of: busy) != nil)
         #expect(served == 0)
         #expect(nodes[1].progress(of: last.group)?.leader == nil)
         nodes.advance(milliseconds: 300)
@@ -47,7 +47,7 @@ import Topology
         #expect(nodes[1].idle.mayDelayElection(of: last.group))
         nodes[1].campaigns.expedite(last.group)
         nodes.advance(milliseconds: 50)
-        #expect(nodes.server(of: last) != nil && served == 1)
+        #expect(nodes.servingLeader(of: last) != nil && served == 1)
     }
 
     @Test func aShortFailureCausesNoElectionOfIdleQueues() {
@@ -63,10 +63,10 @@ import Topology
 
     @Test func stalledLeaderStepsDownBeforeAcceptingCommand() {
         nodes[2].nodeStalled(for: .seconds(5), now: nodes.now)
-        #expect(nodes.server(of: last) == 2)
+        #expect(nodes.servingLeader(of: last) == 2)
         let client = ToyClient(last, nodes)
         client.publish("x")
-        #expect(nodes.server(of: last) == nil)
+        #expect(nodes.servingLeader(of: last) == nil)
         #expect(nodes.messages(in: last, on: 2) == 0)
     }
 
@@ -76,7 +76,7 @@ import Topology
         nodes.heal(NodeID(3))
         _ = nodes[3].propose(.nodeIncarnation(NodeID(3), nodes[3].incarnation), now: nodes.now)
         nodes.advance(milliseconds: 60)
-        #expect(nodes[3].readiness.serviceObstacle == nil)
+        #expect(nodes[3].readiness.serviceBlockingReason == nil)
         #expect(nodes[3].readiness.lateReplicas == idle.count)
         nodes.advance(seconds: 2)
         #expect(nodes[3].readiness.lateReplicas == 0)
@@ -88,14 +88,14 @@ import Topology
         nodes.restart(NodeID(2))
         nodes.heal(NodeID(2))
         nodes.advance(seconds: 14)
-        #expect(idle.allSatisfy { nodes.server(of: $0) == 2 })
+        #expect(idle.allSatisfy { nodes.servingLeader(of: $0) == 2 })
     }
 
     @Test func drainTransfersActiveQueuesAtOnceAndIdleQueuesInBatches() {
         nodes[2].balancer.handOver(now: nodes.now)
         nodes.advance(milliseconds: 10)
-        #expect([1, 3].contains(nodes.server(of: busy)))
-        #expect(nodes.server(of: last) == 2 && nodes[2].balancer.hasUndrained)
+        #expect([1, 3].contains(nodes.servingLeader(of: busy)))
+        #expect(nodes.servingLeader(of: last) == 2 && nodes[2].balancer.hasUndrained)
         nodes.advance(milliseconds: 100)
         #expect(nodes[2].balancer.ledGroups == 0 && !nodes[2].balancer.hasUndrained)
         #expect(served == idle.count)
@@ -109,7 +109,7 @@ import Topology
         client.publish("x")
         nodes.onLeaderMessage = { _, _, _ in }
         nodes.advance(milliseconds: 50)
-        #expect(nodes.server(of: last) != nil)
+        #expect(nodes.servingLeader(of: last) != nil)
     }
 
     @Test func anIdleQueueExpiresAfterAFailover() throws {
@@ -117,7 +117,7 @@ import Topology
         let queue = try #require(
             nodes.declareQueue("brief", arguments: ["x-expires": .int(1_000)], placement: placement))
         nodes.advance(milliseconds: 200)
-        #expect(nodes.server(of: queue) == 2)
+        #expect(nodes.servingLeader(of: queue) == 2)
         nodes.cut(NodeID(2))
         nodes.advance(seconds: 4)
         #expect(nodes[1].topology.isDeleted(queue.group))

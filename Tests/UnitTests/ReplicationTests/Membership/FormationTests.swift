@@ -12,7 +12,7 @@ import Testing
     }
 
     private static let all = [member(1), member(2), member(3)]
-    private static let empty = StoreReport(members: [])
+    private static let empty = DirectoryReport(members: [])
 
     private func formation(of nodes: [UInt16] = [3, 1, 2]) -> Formation {
         Formation(node: NodeID(1), store: FormationTests.store(1), configured: nodes.map { NodeID($0) })
@@ -23,7 +23,8 @@ import Testing
         _ formation: inout Formation, _ peer: UInt16, members: [Member] = [], store: UInt64? = nil
     ) -> Formation.Decision {
         formation.reported(
-            by: NodeID(peer), store: FormationTests.store(store ?? UInt64(peer)), report: StoreReport(members: members))
+            by: NodeID(peer), store: FormationTests.store(store ?? UInt64(peer)),
+            report: DirectoryReport(members: members))
     }
 
     @Test func clusterIsBootstrappedWhenAllNodesAreEmpty() {
@@ -39,10 +40,10 @@ import Testing
     @Test func wipedInitialMembersWaitForNodesThatJoinedLater() {
         var formation = formation()
         for peer in UInt16(2)...3 { _ = report(&formation, peer) }
-        #expect(formation.foundingDelay > .zero)
+        #expect(formation.bootstrapDelay > .zero)
         let former = (UInt16(1)...3).map { FormationTests.member($0, 10 + UInt64($0)) }
         #expect(report(&formation, 7, members: former) == .join(former))
-        #expect(formation.foundingDelay == .zero)
+        #expect(formation.bootstrapDelay == .zero)
     }
 
     @Test func largeClusterNeedsInitialMembersAndMostOtherNodes() {
@@ -149,10 +150,10 @@ import Testing
     }
 
     @Test func reportsRoundTrip() throws {
-        #expect(try StoreReport(decoding: FormationTests.empty.encoded()) == FormationTests.empty)
-        let full = StoreReport(members: FormationTests.all)
-        #expect(try StoreReport(decoding: full.encoded()) == full)
+        #expect(try DirectoryReport(decoding: FormationTests.empty.encoded()) == FormationTests.empty)
+        let full = DirectoryReport(members: FormationTests.all)
+        #expect(try DirectoryReport(decoding: full.encoded()) == full)
         #expect(FormationTests.empty.isEmpty && !full.isEmpty)
-        #expect(throws: DecodingFailure.self) { try StoreReport(decoding: Bytes([0xff])) }
+        #expect(throws: DecodingFailure.self) { try DirectoryReport(decoding: Bytes([0xff])) }
     }
 }

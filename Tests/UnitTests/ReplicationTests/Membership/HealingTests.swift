@@ -13,7 +13,7 @@ import Topology
         let nodes = ToyNodes.registered(configuration, zones: zones.map(String.init))
         for number in 4...zones.count {
             nodes.levels[NodeID(UInt16(number))] = .newest
-            _ = nodes.enter()
+            _ = nodes.addNode()
             nodes.advance(milliseconds: 300)
         }
         nodes.announceStarts()

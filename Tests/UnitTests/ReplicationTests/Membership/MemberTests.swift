@@ -18,7 +18,7 @@ import Topology
         nodes.advance(milliseconds: 50)
         nodes.register()
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "/")), now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         declare("q", nodes)
         return nodes
     }
@@ -132,7 +132,7 @@ import Topology
         let nodes = makeCluster()
         let queue = try group("q", nodes)
         nodes[1].inspector.dismiss(NodeID(3), from: queue)
-        nodes.settle()
+        nodes.runUntilIdle()
         nodes.advance(milliseconds: 300)
         #expect(voters(queue, nodes) == Array(repeating: MemberTests.before, count: 3))
         #expect(nodes[1].inspector.configurations(of: queue).count == 4)
@@ -194,7 +194,7 @@ import Topology
     @Test func queuesRegainLeadersAfterLeaderStallsDuringRejoin() throws {
         let nodes = ToyNodes.registered()
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "/")), now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         for number in 1...70 { declare("q\(number)", nodes) }
         let groups = try (1...70).map { try group("q\($0)", nodes) }
         nodes.loseDisk(of: MemberTests.lost, newStore: MemberTests.newStore)

@@ -59,7 +59,7 @@ import Testing
         let planner = MembershipPlanner(
             leader: NodeID(1), current: current, target: target, isReplaced: { _ in false }, canSpare: { _ in true },
             staysVoter: { _ in false }, hasCaughtUp: { _ in true })
-        #expect(planner.isLeaderSurplus == (size == 7))
+        #expect(planner.mustRemoveLeader == (size == 7))
     }
 
     @Test func noVoterLeavesWhileALearnerLags() {

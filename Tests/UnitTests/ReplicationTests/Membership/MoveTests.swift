@@ -23,7 +23,7 @@ import Topology
                         managementAddress: "")), nodes)
         }
         propose(.putVirtualHost(VirtualHostRecord(name: "/")), nodes)
-        #expect(nodes.enter() == NodeID(4))
+        #expect(nodes.addNode() == NodeID(4))
         nodes.advance(milliseconds: 300)
         let queue = try #require(nodes.declareQueue(vhost: "/")?.group)
         nodes.advance(milliseconds: 50)
@@ -32,7 +32,7 @@ import Topology
 
     private func propose(_ command: TopologyCommand, _ nodes: ToyNodes) {
         _ = nodes[2].propose(command, now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
     }
 
     private func move(_ queue: GroupID, to members: [NodeID], leader: NodeID, _ nodes: ToyNodes) {

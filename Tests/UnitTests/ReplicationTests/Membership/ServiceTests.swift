@@ -7,12 +7,12 @@ import Topology
 @Suite struct ServiceTests {
     /// Leases need a majority of these nodes, so a node that fails while it joins must not be among them.
     @Test func aJoiningNodeCountsOnlyOnceItVotes() {
-        let toys = ToyNodes.withHost()
+        let toys = ToyNodes.withVirtualHost()
         toys.stalled = [NodeID(4)]
-        let node = toys.enter()
+        let node = toys.addNode()
         toys.advance(milliseconds: 100)
         #expect(toys[1].clusterMembers.contains(node) && toys[1].metadataVoters == ToyNodes.nodes)
-        let fifth = toys.enter()
+        let fifth = toys.addNode()
         toys.advance(milliseconds: 3_500)
         #expect(toys[1].metadataVoters == ToyNodes.nodes + [fifth])
         toys.release(node)
@@ -31,10 +31,10 @@ import Topology
         nodes.advance(milliseconds: 50)
         for node in ToyNodes.nodes { announce(node, nodes) }
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         nodes.declareQueue()
         nodes.advance(milliseconds: 50)
-        #expect(ToyNodes.nodes.allSatisfy { nodes[$0.rawValue].readiness.serviceObstacle == nil })
+        #expect(ToyNodes.nodes.allSatisfy { nodes[$0.rawValue].readiness.serviceBlockingReason == nil })
         return nodes
     }
 
@@ -45,13 +45,13 @@ import Topology
             id: node, name: "", store: shard.store, peerAddress: "", clientAddress: "", managementAddress: "")
         _ = shard.propose(.registerNode(record), now: nodes.now)
         _ = shard.propose(.nodeIncarnation(node, shard.incarnation), now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
     }
 
     private func unlink(_ one: UInt16, _ other: UInt16, _ nodes: ToyNodes) {
         nodes[one].peerLinkDown(NodeID(other), now: nodes.now)
         nodes[other].peerLinkDown(NodeID(one), now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
     }
 
     // MARK: Rejoining
@@ -64,12 +64,12 @@ import Topology
         let groups = nodes[1].replicaGroups
         #expect(groups.count == 22)
         nodes.loseDisk(of: ServiceTests.lost, newStore: ServiceTests.newStore)
-        #expect(nodes[2].readiness.serviceObstacle == .metadataBehind)
+        #expect(nodes[2].readiness.serviceBlockingReason == .metadataBehind)
         nodes.stalled.insert(ServiceTests.lost)
         nodes.heal(ServiceTests.lost)
         var isAnnounced = false
         var passed = 0
-        while nodes[2].readiness.serviceObstacle != nil, passed < 5_000 {
+        while nodes[2].readiness.serviceBlockingReason != nil, passed < 5_000 {
             if !isAnnounced && nodes[2].topologyLeader != nil {
                 isAnnounced = true
                 announce(ServiceTests.lost, nodes)
@@ -78,7 +78,7 @@ import Topology
             nodes.advance(milliseconds: 1)
             passed += 1
         }
-        #expect(nodes[2].readiness.serviceObstacle == nil && passed >= diskDelay)
+        #expect(nodes[2].readiness.serviceBlockingReason == nil && passed >= diskDelay)
         #expect(groups.allSatisfy { nodes[2].replicaState(of: $0)?.isVoter == true })
     }
 
@@ -93,11 +93,11 @@ import Topology
         nodes.advance(milliseconds: 500)
         announce(ServiceTests.lost, nodes)
         let progress = RejoinProgress(queues: 2, whole: 1, orphans: [orphan.group])
-        #expect(nodes[2].readiness.serviceObstacle == .refilling(progress))
-        #expect(nodes[1].readiness.serviceObstacle == nil)
+        #expect(nodes[2].readiness.serviceBlockingReason == .refilling(progress))
+        #expect(nodes[1].readiness.serviceBlockingReason == nil)
         _ = nodes[1].propose(.deleteQueue(vhost: "v", name: "alone", expected: nil), now: nodes.now)
-        nodes.settle()
-        #expect(nodes[2].readiness.serviceObstacle == nil)
+        nodes.runUntilIdle()
+        #expect(nodes[2].readiness.serviceBlockingReason == nil)
     }
 
     /// The existing replicas keep the queue until the new replica has caught up.
@@ -110,7 +110,7 @@ import Topology
         _ = nodes[1].propose(.setQueueMembers(queue.id, ToyNodes.nodes, preferredLeader: NodeID(1)), now: nodes.now)
         nodes.advance(milliseconds: 50)
         #expect(nodes[3].replicaState(of: queue.group)?.isVoter == false)
-        #expect(nodes[3].readiness.serviceObstacle == nil)
+        #expect(nodes[3].readiness.serviceBlockingReason == nil)
         nodes.release(NodeID(3))
     }
 
@@ -151,11 +151,11 @@ import Topology
     @Test func aNodeWithoutLinksIsNotReady() {
         let nodes = makeCluster()
         unlink(1, 2, nodes)
-        #expect(nodes[1].readiness.serviceObstacle == nil)
+        #expect(nodes[1].readiness.serviceBlockingReason == nil)
         unlink(1, 3, nodes)
-        #expect(nodes[1].readiness.serviceObstacle == .cutOff)
-        #expect(nodes[2].readiness.serviceObstacle == .noMetadataLeader)
-        #expect(ServiceObstacle.cutOff.isTransient && ServiceObstacle.noMetadataLeader.isTransient)
-        #expect(!ServiceObstacle.metadataBehind.isTransient && !ServiceObstacle.notTakenIn.isTransient)
+        #expect(nodes[1].readiness.serviceBlockingReason == .cutOff)
+        #expect(nodes[2].readiness.serviceBlockingReason == .noMetadataLeader)
+        #expect(ServiceBlockingReason.cutOff.isTransient && ServiceBlockingReason.noMetadataLeader.isTransient)
+        #expect(!ServiceBlockingReason.metadataBehind.isTransient && !ServiceBlockingReason.notTakenIn.isTransient)
     }
 }

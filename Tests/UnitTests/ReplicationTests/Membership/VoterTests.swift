@@ -13,7 +13,7 @@ import Topology
         configuration.voterReplacementDelay = .seconds(1)
         let nodes = ToyNodes.registered(configuration)
         nodes.levels[NodeID(4)] = .newest
-        _ = nodes.enter()
+        _ = nodes.addNode()
         nodes.advance(milliseconds: 300)
         return nodes
     }
@@ -23,10 +23,10 @@ import Topology
         _ = nodes[4].propose(.nodeIncarnation(NodeID(4), nodes[4].incarnation), now: nodes.now)
         nodes.advance(milliseconds: 100)
         #expect(nodes[4].chosenVoters == ToyNodes.nodes)
-        #expect(nodes[4].readiness.serviceObstacle == nil)
+        #expect(nodes[4].readiness.serviceBlockingReason == nil)
         nodes.cut(NodeID(1))
         nodes.advance(milliseconds: 500)
-        #expect(nodes[4].readiness.serviceObstacle == nil)
+        #expect(nodes[4].readiness.serviceBlockingReason == nil)
         nodes.advance(milliseconds: 7_500)
         #expect(nodes[4].metadataVoters.map(\.rawValue) == [2, 3, 4])
     }
@@ -44,16 +44,16 @@ import Topology
         for node in ToyNodes.nodes { nodes.levels[node] = .newest }
         nodes.stalled = Set(ToyNodes.nodes)
         nodes.found()
-        #expect(nodes[1].admissionObstacle != nil)
+        #expect(nodes[1].admissionBlockingReason != nil)
         for node in ToyNodes.nodes { nodes.release(node) }
         nodes.advance(milliseconds: 300)
-        #expect(nodes[1].admissionObstacle == nil)
+        #expect(nodes[1].admissionBlockingReason == nil)
     }
 
     @Test func aRolledBackNodeKeepsTheDataThatAQueueElsewhereNeeds() throws {
         let nodes = cluster()
         nodes.levels[NodeID(5)] = .newest
-        let members = [NodeID(3), NodeID(4), nodes.enter()]
+        let members = [NodeID(3), NodeID(4), nodes.addNode()]
         nodes.advance(milliseconds: 300)
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
         nodes.declareQueue(placement: .quorum(members: members, preferredLeader: NodeID(3)))
@@ -61,7 +61,7 @@ import Topology
         var process = PeerIdentity(node: NodeID(4), store: ToyNodes.store(NodeID(4)), incarnation: Incarnation(1))
         nodes[1].rollbacks.heard(process, frame: 500)
         process.incarnation = Incarnation(2)
-        let found = StoreMark(incarnation: Incarnation(1), frame: 1)
+        let found = StartupLogPosition(incarnation: Incarnation(1), frame: 1)
         _ = nodes[1].propose(.nodeIncarnation(NodeID(1), nodes[1].incarnation), now: nodes.now)
         #expect(nodes[1].rollbacks.verdict(on: process, found: found) == .isOlder, "the metadata is not current")
         nodes.advance(milliseconds: 20)
@@ -71,7 +71,7 @@ import Topology
         // Added replicas have no data yet.
         nodes.cut(NodeID(4))
         nodes.levels[NodeID(6)] = .newest
-        let grown = [NodeID(2)] + members + [nodes.enter()]
+        let grown = [NodeID(2)] + members + [nodes.addNode()]
         let queue = try #require(nodes[1].topology.queue("q", vhost: "v"))
         _ = nodes[1].propose(.setQueueMembers(queue.id, grown, preferredLeader: NodeID(3)), now: nodes.now)
         nodes.advance(milliseconds: 100)
@@ -91,7 +91,7 @@ import Topology
     @Test func aLearnerWithAnUncommittedPromotionLeavesTheElectionToTheVoters() throws {
         let nodes = cluster()
         nodes.levels[NodeID(5)] = .newest
-        let learner = nodes.enter()
+        let learner = nodes.addNode()
         nodes.advance(milliseconds: 2_500)
         // Nodes 2 and 3 miss the promotion of node 4.
         nodes.cut = [NodeID(2), NodeID(3)]

@@ -22,7 +22,7 @@ import Topology
     /// Stores ten messages on all nodes and restarts the nodes without links. The `restored` nodes run `warren recover`
     /// on a copy that predates the messages.
     private func recovering(_ restored: [NodeID]) throws -> (ToyNodes, QueueRecord) {
-        let nodes = ToyNodes.withHost()
+        let nodes = ToyNodes.withVirtualHost()
         let queue = try nodes.queue()
         let copies = nodes.records
         nodes.fill(queue, messages: 5)
@@ -51,7 +51,7 @@ import Topology
         let (nodes, queue) = try recovering([one, two])
         nodes.link(one, two)
         nodes.advance(milliseconds: 5_000)
-        #expect(epochs(nodes) == [0, 0, 0] && nodes.server(of: queue) == nil)
+        #expect(epochs(nodes) == [0, 0, 0] && nodes.servingLeader(of: queue) == nil)
         #expect(nodes.events[one]?.last == .awaitsSurvivors([three]))
     }
 
@@ -60,7 +60,7 @@ import Topology
         nodes.link(one, three)
         nodes.advance(milliseconds: 1_500)
         nodes.link(two, NodeID(first))
-        nodes[try #require(nodes.server(of: queue))].propose(QueueMachine.tick, to: queue.group)
+        nodes[try #require(nodes.servingLeader(of: queue))].propose(QueueMachine.tick, to: queue.group)
         nodes.advance(milliseconds: 4_000)
         nodes.link(two, NodeID(4 - first))
         nodes.advance(milliseconds: 1_500)
@@ -75,7 +75,7 @@ import Topology
         nodes.link(one, isDirect ? two : three)
         nodes.link(two, three)
         nodes.advance(milliseconds: 4_000)
-        #expect(nodes.server(of: queue) == nil)
+        #expect(nodes.servingLeader(of: queue) == nil)
         nodes.release(one)
         nodes.link(one, isDirect ? three : two)
         nodes.advance(milliseconds: 2_000)
@@ -87,7 +87,7 @@ import Topology
         nodes.recover(two)
         nodes.link(two, three)
         nodes.advance(milliseconds: 4_000)
-        #expect(nodes.server(of: queue) == 3)
+        #expect(nodes.servingLeader(of: queue) == 3)
         #expect(try #require(nodes[3].replicaState(of: queue.group)?.term) > EpochRange(number: 1).termFloor)
         nodes.heal(one)
         #expect([two, three].allSatisfy { nodes.events[one, default: []].contains(.historiesDiverged(from: $0)) })
@@ -131,7 +131,7 @@ import Topology
     }
 
     @Test func recoveredCopyDoesNotRecreateExistingQueue() throws {
-        let nodes = ToyNodes.withHost()
+        let nodes = ToyNodes.withVirtualHost()
         nodes.cut(three)
         let copy = nodes.records[one]
         let queue = try nodes.queue()
@@ -152,7 +152,7 @@ import Topology
         nodes.announceStarts()
         let queue = try #require(nodes.declareQueue("new"))
         nodes.advance(milliseconds: 50)
-        #expect(queue.id > EpochRange(number: 1).idFloor && nodes.server(of: queue) == 1)
+        #expect(queue.id > EpochRange(number: 1).idFloor && nodes.servingLeader(of: queue) == 1)
     }
 
     @Test func aNodeThatCrashesBeforeItStoresTheEpochEntersItLater() throws {

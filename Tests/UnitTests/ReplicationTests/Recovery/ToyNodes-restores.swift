@@ -11,12 +11,12 @@ extension ToyNodes {
     /// - Parameter elections: how many elections nodes 1 and 2 hold after the copy is taken.
     static func restoredWithoutWitness(elections: Int) throws -> (ToyNodes, QueueRecord) {
         let (one, two, three) = (NodeID(1), NodeID(2), NodeID(3))
-        let nodes = ToyNodes.withHost()
+        let nodes = ToyNodes.withVirtualHost()
         let queue = try nodes.queue()
         nodes.cut(three)
         let copy = nodes.records[two]
         for _ in 0..<elections {
-            let leader = try #require(nodes.server(of: queue))
+            let leader = try #require(nodes.servingLeader(of: queue))
             nodes[leader].inspector.transfer(queue.group, to: NodeID(3 - leader))
             nodes.advance(milliseconds: 50)
         }

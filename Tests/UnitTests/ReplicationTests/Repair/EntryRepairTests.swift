@@ -7,7 +7,7 @@ import Topology
 @Suite struct EntryRepairTests {
     /// A follower restarts with a damaged entry while it has no links, and fetches the entry when they are back.
     @Test func damageFoundAtRestartIsRepairedOnceLinked() throws {
-        let nodes = ToyNodes.withHost()
+        let nodes = ToyNodes.withVirtualHost()
         let queue = try nodes.queue()
         nodes.fill(queue, messages: 5)
         let index = try #require(nodes[3].replicaState(of: queue.group)).lastIndex - 2
@@ -27,7 +27,7 @@ import Topology
     }
 
     @Test func aSegmentThatIsReportedDuringAVerificationIsVerifiedToo() throws {
-        let nodes = ToyNodes.withHost()
+        let nodes = ToyNodes.withVirtualHost()
         let queue = try nodes.queue()
         nodes.activeSegment = 2
         nodes.fill(queue, messages: 5)

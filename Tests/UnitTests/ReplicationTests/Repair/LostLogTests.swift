@@ -38,7 +38,7 @@ import Topology
         for number in 0..<count {
             let name = "\(nodes.now.nanoseconds)-\(number)"
             _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: name)), now: nodes.now)
-            nodes.settle()
+            nodes.runUntilIdle()
         }
     }
 
@@ -53,9 +53,9 @@ import Topology
     private func forceSnapshot(_ nodes: ToyNodes) {
         for number in 1...40 {
             _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v\(number)")), now: nodes.now)
-            nodes.settle()
+            nodes.runUntilIdle()
             _ = nodes[1].propose(.deleteVirtualHost("v\(number)"), now: nodes.now)
-            nodes.settle()
+            nodes.runUntilIdle()
         }
         nodes.advance(milliseconds: 2_000)
     }
@@ -246,7 +246,7 @@ import Topology
             UnverifiedLogRange(transferredThrough: snapshot.index), UnverifiedLogRange(lostThrough: snapshot.index),
         ] {
             let (state, ranges) = try restart(unverified)
-            #expect(state.mayVote && state.isJoined && ranges == [.none])
+            #expect(state.mayVote && state.isLogVerified && ranges == [.none])
         }
         let (state, ranges) = try restart(UnverifiedLogRange(lostThrough: snapshot.index.next))
         #expect(!state.mayVote && ranges.isEmpty)
@@ -330,7 +330,7 @@ import Topology
         #expect(nodes.topology(of: 3)?.mayVote == false)
         let record = DamagedRecord(.configuration, group: .topology, segment: 1, offset: 0)
         nodes[3].repair.scrubbed(ScrubReport(segment: 1, bytes: 0, records: [record]), now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
         let storedMetadata = (nodes.records[NodeID(3)] ?? []).compactMap { record -> Bytes? in
             if case .configuration(.topology, let bytes) = record { bytes } else { nil }
         }
@@ -368,12 +368,12 @@ import Topology
     @Test func decreasingTermsFromInterruptedTransferKeepVotingRight() throws {
         let nodes = withDecreasingTerms(UnverifiedLogRange(transferredThrough: LogIndex(3)))
         let state = try #require(nodes.topology(of: 3))
-        #expect(state.mayVote && !state.isJoined && state.lastIndex == LogIndex(2))
+        #expect(state.mayVote && !state.isLogVerified && state.lastIndex == LogIndex(2))
         nodes.found()
         nodes.advance(milliseconds: 200)
         propose(6, nodes)
         nodes.advance(milliseconds: 500)
-        #expect(nodes.topology(of: 3)?.isJoined == true)
+        #expect(nodes.topology(of: 3)?.isLogVerified == true)
     }
 
     @Test(arguments: [

@@ -6,7 +6,7 @@ import Testing
 @Suite struct IncomingSnapshotTests {
     /// A damaged entry is fetched separately, and may arrive before the part of the snapshot that contains it.
     @Test func earlyRepairedEntryDoesNotDisplaceEarlierEntries() {
-        let name = SnapshotName(index: LogIndex(9), term: Term(2))
+        let name = SnapshotID(index: LogIndex(9), term: Term(2))
         let offer = SnapshotOffer(
             name: name, leaderTerm: Term(2), byteCount: 100, live: [LogIndex(3)...LogIndex(7)])
         var incoming = IncomingSnapshot(offer, after: LogIndex(2))

@@ -13,7 +13,7 @@ import Topology
     private func cluster(limit: Int) -> ToyNodes {
         var configuration = ShardConfiguration()
         configuration.obsoleteLogLimit = limit
-        return ToyNodes.withHost(configuration)
+        return ToyNodes.withVirtualHost(configuration)
     }
 
     private func declareQueues(_ nodes: ToyNodes) throws -> [QueueRecord] {

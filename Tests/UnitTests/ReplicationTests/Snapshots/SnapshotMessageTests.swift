@@ -3,7 +3,7 @@ import Replication
 import Testing
 
 @Suite struct SnapshotMessageTests {
-    private let name = SnapshotName(index: LogIndex(900), term: Term(7))
+    private let name = SnapshotID(index: LogIndex(900), term: Term(7))
     private let group = GroupID(5)
 
     private func roundTrip(_ message: SnapshotMessage) throws -> SnapshotMessage {

@@ -11,7 +11,7 @@ import Topology
     private func compacted(inlineStateLimit: Int = 1 << 20) throws -> ToyNodes {
         var configuration = ToyNodes.snapshotsOften
         configuration.inlineStateLimit = inlineStateLimit
-        let nodes = ToyNodes.withHost(configuration)
+        let nodes = ToyNodes.withVirtualHost(configuration)
         nodes.cut(follower)
         for _ in 0..<300 {
             _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "later")), now: nodes.now)

@@ -33,7 +33,7 @@ import Topology
 
     private func propose(_ command: TopologyCommand, _ nodes: ToyNodes) {
         _ = nodes[1].propose(command, now: nodes.now)
-        nodes.settle()
+        nodes.runUntilIdle()
     }
 
     private func tookSnapshot(_ node: UInt16, _ nodes: ToyNodes) -> Bool {

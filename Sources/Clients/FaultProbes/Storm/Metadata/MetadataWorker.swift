@@ -110,7 +110,7 @@ actor MetadataWorker {
         let old = subject
         predecessors.append(old)
         subject = subjects("\(id)-\(predecessors.count)")
-        register.startAnew(name: subject.name)
+        register.switchObject(name: subject.name)
         try await retry { try await old.remove($0) }
         return try await begin()
     }

@@ -30,7 +30,7 @@ package struct StormRegister: Sendable {
     package private(set) var steps: UInt64 = 0
     package private(set) var unanswered: UInt64 = 0
     /// The number of observed states that differed from the last requested one.
-    package private(set) var cameBack: UInt64 = 0
+    package private(set) var unexpectedStates: UInt64 = 0
     package private(set) var lost: UInt64 = 0
     /// The first violations, one line each.
     package private(set) var notes: [String] = []
@@ -44,7 +44,7 @@ package struct StormRegister: Sendable {
     }
 
     /// Switches to a new object after the state of the previous one has become unpredictable.
-    package mutating func startAnew(name: String) {
+    package mutating func switchObject(name: String) {
         self.name = name
         state = nil
         pendingState = nil
@@ -85,7 +85,7 @@ package struct StormRegister: Sendable {
         } else if seen == state {
             return count < messages ? .wrong : .expected
         }
-        cameBack += 1
+        unexpectedStates += 1
         note("\(name) is \(seen), but its last confirmed state is \(state ?? "unknown")", at: now)
         return .wrong
     }

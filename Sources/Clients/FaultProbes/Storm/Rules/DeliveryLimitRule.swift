@@ -20,7 +20,7 @@ package struct DeliveryLimitRule: StormRule {
         return count > most ? "delivered \(count) times, but at most \(most) are allowed" : nil
     }
 
-    package mutating func noteDeadLetter(_ deadLetter: StormLetter) -> String? {
+    package mutating func noteDeadLetter(_ deadLetter: StormDeadLetter) -> String? {
         guard deadLetter.reason == "delivery_limit" else {
             return "dead-lettered as \(deadLetter.reason) instead of delivery_limit"
         }

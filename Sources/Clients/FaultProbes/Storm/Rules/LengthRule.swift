@@ -10,7 +10,7 @@ package struct LengthRule: StormRule {
         self.returnable = returnable
     }
 
-    package mutating func noteDeadLetter(_ deadLetter: StormLetter) -> String? {
+    package mutating func noteDeadLetter(_ deadLetter: StormDeadLetter) -> String? {
         if returnable != nil { return "dead-lettered as \(deadLetter.reason) by a reject-publish queue" }
         return deadLetter.reason == "maxlen" ? nil : "dead-lettered as \(deadLetter.reason) instead of maxlen"
     }

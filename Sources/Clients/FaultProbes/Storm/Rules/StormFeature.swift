@@ -28,12 +28,12 @@ package enum StormFeature: String, CaseIterable, Sendable {
     /// The number of consumers per queue.
     static let consumers = 2
     /// The prefetch count for queues with `pausesAcks`.
-    static let nappersPrefetch: UInt16 = 20
+    static let pausingPrefetch: UInt16 = 20
 
     /// Whether consumers periodically stop acknowledging, so that a backlog builds up.
-    var hasNaps: Bool { self == .timeToLive || self == .dropHead || self == .rejectPublish }
+    var pausesAcks: Bool { self == .timeToLive || self == .dropHead || self == .rejectPublish }
     /// Whether consumers requeue messages at random.
-    var hasReturns: Bool { self != .deliveryLimit }
+    var requeuesRandomly: Bool { self != .deliveryLimit }
     /// Whether the feature's rule is checked on a backlog at the end.
     var needsBacklog: Bool { self == .priorities || self == .deliveryRate }
     /// The maximum publish rate per second that lets consumers catch up after a fault.
@@ -79,7 +79,7 @@ package enum StormFeature: String, CaseIterable, Sendable {
             // Requeued messages may exceed the limit.
             LengthRule(
                 limit: StormFeature.maxLength,
-                returnable: UInt64(StormFeature.consumers) * UInt64(StormFeature.nappersPrefetch))
+                returnable: UInt64(StormFeature.consumers) * UInt64(StormFeature.pausingPrefetch))
         }
     }
 }

@@ -1,0 +1,102 @@
+import Bench
+import Primitives
+
+/// Injects a storm's faults by running commands, and restarts the nodes that have exited.
+package struct FaultInjector: Sendable {
+    let commands: FaultCommands
+    let nodes: Int
+
+    package init(commands: FaultCommands, nodes: Int) {
+        self.commands = commands
+        self.nodes = nodes
+    }
+
+    /// Prepares the nodes before the measurement starts.
+    ///
+    /// - Throws: `faultFailed`, `CancellationError`.
+    func prepare(for faults: [StormFaultKind]) async throws {
+        guard faults.contains(where: \.needsDedicatedDisk) else { return }
+        for node in 1...nodes {
+            if let why = try await run(["Chaos/slow-disk", String(node), "--prepare"]) {
+                throw BenchError.faultFailed(why)
+            }
+        }
+    }
+
+    /// Injects and heals a fault. `wasInjected` is false if it was skipped; `problem` is nil on success.
+    package func play(_ fault: StormFault) async throws -> (wasInjected: Bool, problem: String?) {
+        for step in fault.steps(nodes: nodes) {
+            switch step {
+            case .rest(let time): try await pause(seconds: time.inSeconds)
+            case .await(let words):
+                guard try await waitFor(words) else { return (false, nil) }
+            case .run(let commands):
+                if let problem = try await runTogether(commands) { return (true, problem) }
+            }
+        }
+        return (true, nil)
+    }
+
+    /// Restarts and reports the nodes that exited unexpectedly.
+    ///
+    /// - Parameter downed: the nodes that a fault has just stopped and restarted.
+    func restartExitedNodes(except downed: Set<Int>) async throws -> [String] {
+        var problems: [String] = []
+        for node in 1...nodes where !downed.contains(node) {
+            guard try await run(["Cluster/node", String(node), "pid"]) != nil else { continue }
+            problems.append("node \(node) exited unexpectedly")
+            if let why = try await run(["Cluster/node", String(node), "start", "--no-wait"]) { problems.append(why) }
+        }
+        return problems
+    }
+
+    /// Returns an error description, or nil on success.
+    @discardableResult
+    func endFaults() async throws -> String? { try await run(["Chaos/heal", "--quiet"]) }
+
+    /// Ends all faults and brings all nodes back.
+    func heal() async throws -> [String] {
+        var problems: [String] = []
+        if let why = try await endFaults() { problems.append(why) }
+        // Start all nodes before waiting, because a node may need its peers to become ready.
+        for arguments in [["start", "--no-wait"], ["wait"]] {
+            for node in 1...nodes {
+                if let why = try await run(["Cluster/node", String(node)] + arguments) { problems.append(why) }
+            }
+        }
+        return problems
+    }
+
+    /// Kills and restarts all nodes, so that only the state on disk survives.
+    func restartAll() async throws -> [String] {
+        let fault = StormFault(kind: .killAll, node: 1, milliseconds: 0)
+        let played = try await play(fault)
+        return [played.problem].compactMap(\.self) + (try await heal())
+    }
+
+    // MARK: Commands
+
+    /// Returns nil if the command succeeds, and otherwise the command with its last line of output.
+    private func run(_ words: [String]) async throws -> String? {
+        let answer = try await ChildCommand.run(commands.arguments(words), seconds: 180)
+        return answer.status == 0 ? nil : "\(commands.text(words)): \(answer.lastLine)"
+    }
+
+    private func runTogether(_ commands: [[String]]) async throws -> String? {
+        try await withThrowingTaskGroup(of: String?.self) { group in
+            for words in commands { group.addTask { try await run(words) } }
+            var problem: String?
+            for try await result in group { problem = problem ?? result }
+            return problem
+        }
+    }
+
+    private func waitFor(_ words: [String]) async throws -> Bool {
+        let deadline = Instant.now() + .seconds(30)
+        while try await run(words) != nil {
+            guard Instant.now() < deadline else { return false }
+            try await pause(seconds: 0.2)
+        }
+        return true
+    }
+}

@@ -1,0 +1,34 @@
+import LogStore
+package import PeerLink
+package import Primitives
+
+/// The file `known-stores`, which holds the last known log position of each peer's data directory. After all nodes
+/// restart, it may be the only evidence that a directory was rolled back. Each line has a directory's ID as two
+/// numbers, an incarnation, and the last durable frame of its log.
+package enum PeerLogPositions {
+    private static let fileName = "known-stores"
+    private static let sizeLimit = 1 << 16
+
+    /// Reads the saved log positions. If the file is missing or unreadable, the node relies on what its peers report.
+    package static func read(from disk: some Disk) -> [StoreID: ProcessFrame] {
+        var stores: [StoreID: ProcessFrame] = [:]
+        guard let text = try? disk.text(of: fileName, limit: sizeLimit) else { return stores }
+        for line in text.split(separator: "\n") {
+            let numbers = line.split(separator: " ").compactMap { UInt64($0) }
+            guard numbers.count == 4, let incarnation = UInt32(exactly: numbers[2]) else { continue }
+            stores[StoreID(high: numbers[0], low: numbers[1])] = ProcessFrame(
+                incarnation: Incarnation(incarnation), frame: numbers[3])
+        }
+        return stores
+    }
+
+    static func remove(from disk: some Disk) throws(DiskFailure) { try disk.removeIfPresent(fileName) }
+
+    /// Replaces the file atomically. A power failure may restore the previous version, which is a few seconds older.
+    package static func write(_ stores: [StoreID: ProcessFrame], to disk: some Disk) throws(DiskFailure) {
+        let lines = stores.sorted { $0.key < $1.key }.map { store, last in
+            "\(store.high) \(store.low) \(last.incarnation.rawValue) \(last.frame)\n"
+        }
+        try disk.replace(fileName, with: lines.joined(), isDurable: false)
+    }
+}

@@ -1,0 +1,144 @@
+import NodeTypes
+import PeerLink
+import Primitives
+import Raft
+import Topology
+
+protocol EpochStarterHost: ShardContext {
+    var identity: PeerIdentity { get }
+    var clusterMembers: [NodeID] { get }
+    var random: SeededRandom { get set }
+    var rollbacks: RollbackDetector { get }
+    var lossRecovery: LossRecovery { get }
+    var states: NodeStates { get }
+
+    func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool
+}
+
+/// Starts the next epoch after `warren recover`; see the page "Lost disks". It runs on the main shard.
+///
+/// A recovered node replicates nothing until it is in a new epoch. The recovered node with the lowest ID starts the
+/// epoch, once all nodes that are not lost have sent their start histories.
+package final class EpochStarter {
+    private static let reviewInterval = Interval.milliseconds(20)
+    /// How long to wait for absent nodes before a majority that includes an intact voter continues without them.
+    private static let absenceDelay = Interval.seconds(3)
+
+    private unowned let shard: any EpochStarterHost
+    private var reports: [NodeID: StartHistoryMessage] = [:]
+    /// The nodes that were seen running during this wait. They are awaited even if down, as they may be restarting.
+    private var seen: Set<NodeID> = []
+    private var lastArrival = Instant.zero
+    private(set) var nextDeadline = Instant.distantFuture
+
+    init(_ shard: any EpochStarterHost) { self.shard = shard }
+
+    func enter(_ epoch: ClusterEpoch, awaitingNext: Bool = false) {
+        (shard.epoch, reports, seen) = (epoch, [:], [])
+        shard.trustKeeper.report(awaitingNext ? .recoveryOrdered : .epochEntered)
+        nextDeadline = awaitingNext ? shard.now : .distantFuture
+        shard.lossRecovery.enter(epoch)
+    }
+
+    func note(_ report: StartHistoryMessage, from peer: NodeID) {
+        guard shard.trust.awaitsEpoch, shard.linkedPeer(peer, knows: .epochs) else { return }
+        seen.insert(peer)
+        if reports.updateValue(report, forKey: peer) == nil { lastArrival = shard.now }
+    }
+
+    func peerLinkDown(_ peer: NodeID) { reports[peer] = nil }
+
+    /// - Parameter own: this node's start histories.
+    func startEpochIfDue(with own: StartHistories) -> ClusterEpoch? {
+        guard nextDeadline <= shard.now, let metadata = shard.replicas[.topology] else { return nil }
+        nextDeadline = shard.now + Self.reviewInterval
+        // The stored epoch can be lost to damage, but the log's terms show it too.
+        let last = max(shard.epoch.range.number, EpochRange(containing: metadata.raft.term).number)
+        let range = EpochRange(number: last + 1)
+        let (initialMembers, missing) = (initialMembers(of: metadata, for: range, own), missingNodes(of: metadata))
+        let voters = initialMembers.filter { metadata.raft.configuration.voters.contains($0.node) }
+        seen.formUnion(missing.filter { shard.states[$0] != .down || shard.isLinked($0) })
+        let mayProceed = voters.contains(where: isIntact) && seen.isDisjoint(with: missing)
+        guard missing.isEmpty || mayProceed && shard.now - lastArrival >= Self.absenceDelay else {
+            shard.lossRecovery.report(awaited: missing)
+            return nil
+        }
+        let recovered = initialMembers.filter { $0.recovery?.range == range }
+        let hasAllMembers = members(of: metadata).allSatisfy { node in initialMembers.contains { $0.node == node } }
+        guard voters.count >= metadata.quorum || hasAllMembers, recovered.map(\.node).min() == shard.node else {
+            return nil
+        }
+        var past = missing.isEmpty || last > 0 ? nil : StartHistories()
+        for initialMember in recovered {
+            past?.overwrite(
+                with: (reports[initialMember.node]?.startHistories ?? own).selecting { store, _ in
+                    store == initialMember.store
+                })
+        }
+        return ClusterEpoch(range: range, id: shard.random.next(), initialMembers: initialMembers, past: past)
+    }
+
+    /// The locally known members. Includes the metadata's nodes, which briefly leave the group when a disk is replaced.
+    func ownMembers(of metadata: Replica) -> [NodeID] {
+        Set(metadata.descriptor.members.map(\.node) + shard.clusterMembers).sorted()
+    }
+
+    /// The members according to the node with the latest log.
+    private func members(of metadata: Replica) -> [NodeID] {
+        let own = LogEnd(of: metadata)
+        return reports.values.compactMap(\.roster).filter { own < $0.end }.max { $0.end < $1.end }?.nodes
+            ?? ownMembers(of: metadata)
+    }
+
+    /// Whether a peer shows no sign of having lost writes.
+    private func isIntact(_ initialMember: ClusterEpoch.InitialMember) -> Bool {
+        guard let report = reports[initialMember.node], let process = shard.peers.process(on: initialMember.node) else {
+            return false
+        }
+        return initialMember.recovery == nil && !report.isEmpty && !report.isUnverified
+            && !shard.rollbacks.suspects(process)
+    }
+
+    /// Returns this node and the peers whose start histories all agree. Comparing each peer with this node is not
+    /// enough: two peers can both agree with an old copy although they have since diverged from each other.
+    private func initialMembers(of metadata: Replica, for range: EpochRange, _ own: StartHistories) -> [ClusterEpoch
+        .InitialMember]
+    {
+        var common = own.followed
+        var initialMembers = [initialMember(shard.identity, in: own, recoveredFor: range)]
+        for (peer, report) in reports.sorted(by: { $0.key < $1.key }) {
+            guard let process = shard.peers.process(on: peer), !isLost(peer, metadata),
+                let merged = common.merged(with: report.startHistories.followed)
+            else { continue }
+            common = merged
+            initialMembers.append(
+                initialMember(process, in: report.startHistories, recoveredFor: report.awaitsEpoch ? range : nil))
+        }
+        return initialMembers.compactMap(\.self)
+    }
+
+    private func initialMember(_ process: PeerIdentity, in list: StartHistories, recoveredFor range: EpochRange?)
+        -> ClusterEpoch.InitialMember?
+    {
+        guard let start = list[process.store].last else { return nil }
+        let recovery = range.map { ClusterEpoch.Recovery(range: $0, start: start.incarnation) }
+        return ClusterEpoch.InitialMember(
+            node: process.node, store: process.store, incarnation: start.incarnation, nonce: start.nonce,
+            recovery: recovery ?? shard.epoch.initialMember(on: process.store)?.recovery)
+    }
+
+    /// Returns the nodes that may have data and have not reported. The metadata is not replayed yet, and may lack
+    /// configured nodes that have joined.
+    private func missingNodes(of metadata: Replica) -> [NodeID] {
+        let known = ownMembers(of: metadata)
+        let others = shard.peerNodes.filter { !known.contains($0) || shard.isUp($0) }
+        return Set(members(of: metadata) + others).filter { peer in
+            peer != shard.node && reports[peer] == nil && shard.peers[peer]?.startHistoryCheck != .diverged
+                && !isLost(peer, metadata)
+        }.sorted()
+    }
+
+    private func isLost(_ peer: NodeID, _ metadata: Replica) -> Bool {
+        metadata.hasOpenLosses && shard.lossRecovery.isLost(peer, for: metadata)
+    }
+}

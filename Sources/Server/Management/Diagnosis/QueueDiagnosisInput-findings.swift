@@ -1,0 +1,85 @@
+import Primitives
+
+extension QueueDiagnosisInput {
+    /// The queue's findings, at least one: the most serious first, and ongoing conditions before past ones.
+    package var findings: [Finding] {
+        if let outage { return [outage] + alarmFindings }
+        if let lags = consumerLags {
+            let all = alarmFindings + repairs + laggards(among: lags) + misroutings
+            return all.isEmpty ? [Finding(.nothing, healthyStreamSummary(lags: lags))] : all
+        }
+        let (current, past) = removalFindings
+        let ongoing = [alarmFindings, holds, current, backlog, limitWaits, groupingMistakes, repairs, misroutings]
+        let all = Array((ongoing + [work.jobs.problems, past, waiting, longestGroups]).joined())
+        return (all.isEmpty ? [Finding(.nothing, healthySummary)] : all) + work.jobs.notes
+    }
+
+    private var outage: Finding? {
+        if members == 1, let node = lostReplicas.first {
+            return Finding(
+                .noLeader,
+                "The queue's only replica was in a data directory that \(node) has lost. Restore that directory, or "
+                    + "delete the queue")
+        }
+        let lacksQuorum = members > 1 && members - down.count <= members / 2
+        guard lacksQuorum || members == down.count || !hasLeader else { return nil }
+        let names = down.map(\.node)
+        let since = down.compactMap(\.since).max()
+        let cause: Finding.Cause = lacksQuorum ? .minority : .noLeader
+        // A node in a minority cannot tell failed nodes from nodes that serve on the other side of a partition.
+        if let node = minorityNode, !down.isEmpty {
+            let view = "\(node) cannot reach \(names.listed("or")); \(down.count == 1 ? "it" : "they")"
+            return Finding(
+                cause, "\(view) may still be serving. The queue has been unavailable through \(node)", since: since)
+        }
+        if lacksQuorum {
+            let many = "\(down.count) of \(members) replicas \(down.count == 1 ? "is" : "are") down"
+            return Finding(
+                cause, "\(many) (\(names.joined(separator: ", "))), so the queue has had no quorum", since: since)
+        }
+        if members == down.count {
+            return Finding(cause, "The queue's only node, \(names.joined()), has been down", since: since)
+        }
+        return Finding(cause, "The queue has no leader, so it cannot accept or deliver messages")
+    }
+
+    private var alarmFindings: [Finding] {
+        [(Finding.Cause.diskAlarm, "disk"), (.memoryAlarm, "memory")].compactMap { cause, resource in
+            let raised = alarms.filter { $0.resource == resource }
+            guard !raised.isEmpty else { return nil }
+            return Finding(
+                cause, "A \(resource) alarm on \(raised.map(\.node).listed()) has been blocking publishers",
+                since: raised.compactMap(\.since).min())
+        }
+    }
+
+    private var misroutings: [Finding] {
+        // If the queue receives other messages, the unroutable ones are probably not meant for it.
+        guard rates.published == 0 else { return [] }
+        return losses.sorted { $0.rate > $1.rate }.prefix(3).map { loss in
+            let exchange = loss.exchange.isEmpty ? "the default exchange" : "exchange '\(loss.exchange)'"
+            let key = loss.unroutableKey.map { " with routing keys such as '\($0)'" } ?? ""
+            let keys =
+                loss.keys.prefix(3).map { "'\($0)'" }.joined(separator: ", ") + (loss.keys.count > 3 ? ", …" : "")
+            let here = loss.keys.isEmpty ? "This queue has no bindings, and" : "This queue is bound with \(keys), but"
+            return Finding(
+                .unroutable, "\(here) \(exchange) has been unable to route \(Words.rate(loss.rate))\(key)",
+                since: loss.since)
+        }
+    }
+
+    private var waiting: [Finding] {
+        guard delayed > 0 else { return [] }
+        return [Finding(.delayed, Words.count(delayed, "message is", "messages are") + " delayed and not due yet")]
+    }
+
+    private var healthySummary: String {
+        if rates.published > 0 || rates.delivered > 0 {
+            return "The queue is keeping up: it receives \(Words.rate(rates.published)) and delivers "
+                + Words.rate(rates.delivered)
+        }
+        let held = ready + unacknowledged
+        guard held > 0 else { return "The queue is empty and idle" }
+        return "The queue holds \(Words.count(held, "message", "messages")) and is not receiving any more"
+    }
+}
