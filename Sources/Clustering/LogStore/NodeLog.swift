@@ -340,11 +340,23 @@ package struct NodeLog<D: Disk>: Sendable {
     /// Deletes the last prepared segment to free its space, unless the log will soon need it. Returns true if deleted.
     package mutating func dropPreparedSegment() -> Bool {
         let hasRoom = ready.count > 1 || active.position < active.fileLength / 8 * 7
-        guard !isPreparing, inFlight == nil, hasRoom, let last = ready.last,
+        guard !isPreparing, inFlight == nil, hasRoom, let last = ready.last, removeFromIdentity(last.header.segment),
             (try? disk.remove(SegmentName.name(of: last.header.segment))) != nil
         else { return false }
         disk.close(ready.removeLast().file)
         nextSegment -= 1
+        return true
+    }
+
+    /// Takes the last prepared segment out of the identity file. The next start would otherwise take it for lost.
+    private mutating func removeFromIdentity(_ segment: UInt32) -> Bool {
+        guard identity.lastSegment >= segment else { return true }
+        // Compaction is writing its own copy of the identity on another thread.
+        if case .retiring = reclaimer.phase { return false }
+        var lowered = identity
+        lowered.lastSegment = ready.dropLast().last?.header.segment ?? active.header.segment
+        guard (try? lowered.write(to: disk)) != nil else { return false }
+        identity = lowered
         return true
     }
 

@@ -30,6 +30,13 @@ import Testing
         #expect(!log.store.mayVote)
     }
 
+    @Test func droppedPreparedSegmentIsNotLostAtNextStart() throws {
+        var log = try LogFixture(disk: try sample())
+        let isDropped = log.log.dropPreparedSegment()
+        #expect(isDropped)
+        #expect(try LogFixture(disk: log.disk).store.mayVote)
+    }
+
     @Test func preparedSegmentReplacesLostActiveSegment() throws {
         let disk = try sample()
         disk.lose(Self.active)
