@@ -14,10 +14,10 @@ extension Publisher {
     /// - Throws: if this transaction, or all transactions on the node together, would be too large.
     func hold(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) throws(Refusal) {
         precondition(pace.distribution == nil, "nothing is published during a commit")
+        defer { publish.unleasedRoute = nil }
         try checkTransaction(messages: held.messages.count, bytes: held.byteCount, adding: head.count + body.count)
         let bytes = held.append(publish, head, body, to: targets)
         held.countedBytes += bytes
-        publish.unleasedRoute = nil
         if case .queue(let session)? = targets.first, !session.handle.isTransient,
             head.withParts({ exchange, _, _ in exchange.isEmpty })
         {
