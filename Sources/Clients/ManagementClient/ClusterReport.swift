@@ -105,7 +105,7 @@ package struct ClusterReport: Sendable {
     private var configurationClauses: [String] {
         let closed = (ConfigurationFault.Kind.closedListener, "a listener is closed")
         return [closed, (.misspeltSetting, "a setting is misspelt")].compactMap { kind, text in
-            let names = Set(configurationFaults.filter { $0.kind == kind.rawValue }.map(\.node))
+            let names = Set(configurationFaults.filter { $0.kind == kind.rawValue && $0.node != "" }.map(\.node))
             return names.isEmpty ? nil : "\(text) on \(view.names.list(names.sorted()))"
         }
     }
@@ -115,16 +115,16 @@ package struct ClusterReport: Sendable {
     private var mqttStores: [MQTTStoreHealth] { overview.mqtt_stores ?? [] }
 
     /// The virtual hosts whose MQTT store has no leader.
-    private var leaderlessStores: [String] { mqttStores.filter { $0.has_leader == false }.map(\.vhost) }
-
-    /// The replicas of these queues and of all MQTT stores.
-    private func replicas(with queues: [QueueSummary]) -> [ReplicaSet] {
-        queues.compactMap(\.replicas) + mqttStores.map(\.replicas).filter { !$0.members.isEmpty }
+    private var leaderlessStores: [String] {
+        mqttStores.filter { $0.has_leader == false && $0.vhost != "" }.map(\.vhost)
     }
 
     /// How many more nodes can fail before the metadata, an MQTT store or one of the listed queues loses its majority.
     /// Nil if the node that was asked cannot know.
-    package var faultTolerance: Int? { view.faultTolerance(of: replicas(with: page.queues.filter(\.isReplicated))) }
+    package var faultTolerance: Int? {
+        let stores = mqttStores.map(\.replicas).filter { !$0.members.isEmpty }
+        return view.faultTolerance(of: page.queues.filter(\.isReplicated).compactMap(\.replicas) + stores)
+    }
 
     package var verdict: String { ((isHealthy ? [healthySummary] : problems) + warnings).joined(separator: "; ") }
 
@@ -170,7 +170,7 @@ package struct ClusterReport: Sendable {
     }
 
     private var joiningReplicaClauses: [String] {
-        let count = replicas(with: page.queues).count { $0.joining != nil }
+        let count = (page.queues.map(\.joining) + mqttStores.map(\.replicas.joining)).count { $0?.isEmpty == false }
         return count == 0 ? [] : ["\(count) \(count == 1 ? "queue has" : "queues have") replicas without the data yet"]
     }
 

@@ -12,7 +12,8 @@ struct QueueLeaders: Sendable {
         let running = Set(nodes.filter(\.running).map(\.name))
         count = queues.count
         leads = queues.compactMap(\.leader).reduce(into: [:]) { $0[$1, default: 0] += 1 }
-        leaderless = queues.filter { $0.isReplicated && $0.leader.map(running.contains) != true }.map(\.name)
+        let withoutLeader = queues.filter { $0.isReplicated && $0.leader.map(running.contains) != true }
+        leaderless = withoutLeader.map(\.name).filter { !$0.isEmpty }
     }
 
     private init(_ answer: JSON) {
